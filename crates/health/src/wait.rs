@@ -20,6 +20,8 @@ pub enum WaitReason {
         /// The loopback address.
         address: String,
     },
+    /// The membership omits it, and it is in contact with too few voters to follow them.
+    Removed,
     /// No voter has a write that is known to be committed.
     MissingCommit {
         /// The last zxid of the most complete copy.
@@ -91,6 +93,8 @@ pub struct WaitFacts {
     pub has_nested_database: bool,
     /// See [`WaitReason::Loopback`].
     pub loopback: Option<String>,
+    /// Whether the committed and the proposed membership omit it.
+    pub is_unlisted: bool,
     /// See [`WaitReason::MissingCommit`].
     pub missing_after_zxid: Option<i64>,
     /// The voters without which it does not vote.
@@ -132,6 +136,8 @@ impl WaitFacts {
             (WaitReason::NestedDatabase, BTreeMap::new())
         } else if let Some(address) = self.loopback {
             (WaitReason::Loopback { address }, BTreeMap::new())
+        } else if self.is_unlisted && !self.reaches_quorum {
+            (WaitReason::Removed, self.absent)
         } else if let Some(after_zxid) = self.missing_after_zxid {
             (WaitReason::MissingCommit { after_zxid }, BTreeMap::new())
         } else if self.awaits_disk {
@@ -220,6 +226,7 @@ impl Wait {
             WaitReason::Loopback { address } => {
                 format!("listens for the other members only on {address}, to which the host in its server.N line resolves")
             }
+            WaitReason::Removed => "is not in the ensemble's membership: it was removed or replaced, or has not joined".to_owned(),
             WaitReason::MissingCommit { after_zxid } => {
                 format!("no voter has the committed writes after zxid {after_zxid:#x}, so none serves")
             }
@@ -267,6 +274,7 @@ impl Wait {
             }
             WaitReason::NestedDatabase => "set dataDir to the directory that its log names, and restart it".to_owned(),
             WaitReason::Loopback { .. } => "set `quorumListenOnAllIPs=true` in its zoo.cfg, and restart it".to_owned(),
+            WaitReason::Removed => "stop it. To make it a member, run `zooid member add HOST`, and follow the output".to_owned(),
             WaitReason::MissingCommit { after_zxid } => format!(
                 "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the loss, {}",
                 match after_zxid {

@@ -247,10 +247,14 @@ impl Context {
     /// Like [`Context::accept`], but with `check_client_name` the peer's certificate must match one
     /// of these host names or addresses.
     pub fn accept_from(&self, names: &[String]) -> Box<dyn Filter> {
-        self.accept_peer(names, false)
+        self.accept_peer(names, None)
     }
 
-    pub(crate) fn accept_peer(&self, names: &[String], admits_servers: bool) -> Box<dyn Filter> {
+    pub(crate) fn accept_peer(
+        &self,
+        names: &[String],
+        other_server: Option<crate::trust::NameMismatch>,
+    ) -> Box<dyn Filter> {
         let material = self.material();
         if material.keys.is_empty() {
             return refuse(
@@ -260,7 +264,7 @@ impl Context {
         let settings = &self.inner.settings;
         let names = settings.check_client_name.then(|| names.to_vec());
         let judge = Arc::new(PeerVerifier {
-            admits_servers,
+            other_server,
             ..self.peer_verifier(material.trust.clone(), settings.client_auth, names)
         });
         let builder = ServerConfig::builder_with_provider(self.inner.choice.provider.clone());
@@ -425,7 +429,7 @@ impl Context {
             ),
             client_auth,
             names,
-            admits_servers: false,
+            other_server: None,
             common_names: self.inner.settings.common_names,
             refusal: OnceLock::new(),
             refused: OnceLock::new(),

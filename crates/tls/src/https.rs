@@ -63,7 +63,7 @@ impl ServerCertVerifier for HostVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verifier = PeerVerifier {
-            admits_servers: false,
+            other_server: None,
             trust: Some(self.trust.clone()),
             is_unverified: false,
             signatures: HandshakeVerifier(self.signatures.0),

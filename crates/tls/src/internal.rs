@@ -6,10 +6,16 @@ use zooid_proto::filter::Filter;
 
 use crate::Context;
 pub use crate::renewal::is_renewal_overdue;
+pub use crate::trust::NameMismatch;
 
-/// Like [`Context::accept_from`], and also admits a peer whose certificate is fit for a server of any host.
-pub fn accept_from_any_server(context: &Context, names: &[String]) -> Box<dyn Filter> {
-    context.accept_peer(names, true)
+/// Like [`Context::accept_from`], and also admits a peer whose certificate is fit for a server of any host. After the
+/// handshake, `mismatch` tells such a peer from one of `names`.
+pub fn accept_from_any_server(
+    context: &Context,
+    names: &[String],
+    mismatch: NameMismatch,
+) -> Box<dyn Filter> {
+    context.accept_peer(names, Some(mismatch))
 }
 
 /// Whether [`is_renewal_overdue`] holds for any of the certificates that [`Context::expires`] considers.

@@ -66,6 +66,9 @@ impl TrustStore {
     }
 }
 
+/// Why the name in a certificate does not match. It is empty if the name does.
+pub type NameMismatch = Arc<OnceLock<String>>;
+
 /// The certificate verifier of one connection.
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
@@ -78,8 +81,8 @@ pub(crate) struct PeerVerifier {
     pub(crate) client_auth: ClientAuth,
     /// The certificate must match one of these names. `None` disables the check.
     pub(crate) names: Option<Vec<String>>,
-    /// Whether a certificate for another host is accepted too, if a server could use it.
-    pub(crate) admits_servers: bool,
+    /// If present, a certificate for another host is accepted too, if a server could use it. The mismatch is recorded here.
+    pub(crate) other_server: Option<NameMismatch>,
     /// Whether to match the common name if there are no alternative names.
     pub(crate) common_names: bool,
     /// The reason for a rejection, in more detail than a rustls error can carry.
@@ -106,8 +109,14 @@ impl PeerVerifier {
                     && (trust.validator.verify(&leaf, &chain, Role::Server, now)).is_ok()
             };
             match self.check_name(&leaf, &constraints) {
-                Err(_) if self.admits_servers && is_server() => Ok(()),
-                checked => checked,
+                Err(error) => {
+                    let mismatch = self.other_server.as_ref().filter(|_| is_server());
+                    let mismatch = mismatch.ok_or_else(|| error.clone())?;
+                    let names = self.names.as_deref().unwrap_or_default();
+                    let _ = mismatch.set(failure_message::refused(&error, &[leaf], names, false));
+                    Ok(())
+                }
+                Ok(()) => Ok(()),
             }
         });
         done.inspect_err(|error| {

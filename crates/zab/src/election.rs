@@ -21,7 +21,7 @@ use crate::mutations::RepairSafeguard;
 use crate::outbox::Outbox;
 use crate::quorum::QuorumVerifier;
 use crate::repair::{MemberReports, is_report};
-use crate::vote::{ElectionOutput, FastLeaderElection};
+use crate::vote::{ElectionOutput, FastLeaderElection, is_membership_notice};
 use conflicts::HistoryConflicts;
 
 pub(crate) use crate::vote::{Candidacy, ElectionEvent, Vote};
@@ -85,6 +85,10 @@ impl Elections {
     /// The handshake that starts each outgoing connection.
     pub(crate) fn hello(&self) -> &[u8] {
         self.links.hello()
+    }
+
+    pub(crate) fn membership_notice(&self) -> Vec<u8> {
+        self.fle.membership_notice()
     }
 
     pub(crate) fn accepted(&mut self, conn: ConnId, now: u64, out: &mut Outbox) {
@@ -336,6 +340,10 @@ impl Elections {
                     continue;
                 }
                 ElectionConnEvent::Frame { sid, first, body } => match Notification::read(&body) {
+                    // It says nothing about its sender's data or heartbeats.
+                    Ok(n) if is_membership_notice(&n) => {
+                        self.fle.on_notification(sid, &n, first, now, &mut step);
+                    }
                     Ok(n) => {
                         if detects {
                             self.note_notification(sid, is_announcement(&body), now, out);

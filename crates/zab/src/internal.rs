@@ -60,6 +60,10 @@ pub fn is_stranded(peer: &Peer) -> bool {
     peer.is_stranded()
 }
 
+pub fn membership_notice(peer: &Peer) -> Option<Vec<u8>> {
+    peer.membership_notice()
+}
+
 pub fn request_barrier(peer: &mut Peer, id: u64) {
     peer.request_barrier(id)
 }

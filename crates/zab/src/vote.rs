@@ -78,6 +78,11 @@ pub(crate) enum ElectionEvent {
     HandOverDone,
 }
 
+/// Whether `n` is a [`FastLeaderElection::membership_notice`]. A real observer always names a leader.
+pub(crate) fn is_membership_notice(n: &Notification<'_>) -> bool {
+    n.state == Some(PeerState::Observing) && n.leader == i64::MIN
+}
+
 /// The output of one input to the state machine.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionOutput {
@@ -434,6 +439,12 @@ impl FastLeaderElection {
             return None;
         };
         Some(self.cx.electorate.frame(settled.vote, settled.role))
+    }
+
+    /// A notification that carries the committed membership, and that no election counts.
+    pub(crate) fn membership_notice(&self) -> Vec<u8> {
+        let nobody = Vote::designated(i64::MIN, 0);
+        self.cx.electorate.frame(nobody, PeerState::Observing)
     }
 
     /// Why the last election ended.

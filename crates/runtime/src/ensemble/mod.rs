@@ -7,6 +7,7 @@ pub mod invitations;
 pub(crate) mod leadership_request;
 pub mod listeners;
 pub mod oracle;
+mod outsiders;
 pub mod peer_auth;
 pub mod peer_network;
 pub mod roles;
@@ -33,6 +34,7 @@ use crate::tasks::peer_connection::{PeerConnHandle, PeerConnInfo};
 use barrier::Barrier;
 use elections::ElectionLog;
 use listeners::MemberListeners;
+use outsiders::MembershipNotice;
 use parking_lot::Mutex;
 use peer_network::PeerNetwork;
 use roles::RoleHistory;
@@ -718,11 +720,7 @@ impl EnsembleEngine {
     fn log_rejected(&mut self, away: RejectedConnection, now_ms: i64) {
         let RejectedConnection { port, peer, why } = away;
         let address = peer.map(|peer| peer.ip().to_canonical());
-        let names = &self.net.names;
-        let sid = address.and_then(|address| {
-            let is_at = |host: &str, address| names.is_at(host, address);
-            self.net.entrance.hosts.at(address, is_at)
-        });
+        let sid = peer.and_then(|peer| self.net.member_at(peer));
         let peer = peer.map_or_else(|| "a disconnected peer".to_owned(), |peer| peer.to_string());
         let port = port.name();
         let who = match sid {
@@ -829,6 +827,7 @@ impl EnsembleEngine {
         let is_stranded = is_stranded(self.member.peer());
         (self.status.hosts.is_stranded).store(is_stranded, Ordering::Relaxed);
         let status = self.member.peer().status();
+        *self.status.hosts.notice.write() = MembershipNotice::of(self.member.peer(), status.sid);
         let observers = self.observers(&status.learners);
         let data = self.member.peer().data_status();
         let is_recovering = |state: &DataState| matches!(state, DataState::Recovering(_));

@@ -2,6 +2,7 @@
 //! sees them. Each handshake runs in its own task with a timeout, so a silent peer blocks no other.
 
 use super::invitations::Invitations;
+use super::outsiders::MembershipNotice;
 use super::sasl::{self, AcceptorFactory, DetectedProtocol, InitiatorFactory};
 #[doc(hidden)]
 pub use crate::compat::ensemble_entrance::*;
@@ -21,8 +22,9 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use zooid_config::EnsembleConfig;
 use zooid_proto::vote::{ElectionAddress, InitialMessage};
+use zooid_sasl::principal::{Principal, member_host};
 use zooid_tls::Context;
-use zooid_tls::internal::accept_from_any_server;
+use zooid_tls::internal::{NameMismatch, accept_from_any_server};
 use zooid_zab::{Port, Sid};
 
 /// The timeout for each of the TLS and SASL handshakes.
@@ -44,6 +46,10 @@ pub struct PeerHosts {
     pub(crate) invitations: Invitations,
     /// Set while only a host that is not listed here can bring this member the current membership.
     pub(crate) is_stranded: AtomicBool,
+    /// What an outsider is told, once the engine has published it.
+    pub(crate) notice: RwLock<Option<MembershipNotice>>,
+    /// The first component of the members' Kerberos principals.
+    service: String,
     /// This server's host, if it uses `--peers`. A new pod is not listed yet, but shares its certificate.
     pub(crate) own_pod: OnceLock<String>,
     /// The members' TLS settings. The wrapper keeps this released type unwind-safe.
@@ -110,7 +116,7 @@ impl PeerHosts {
     }
 
     /// Returns the hosts that may connect.
-    fn admitted(&self) -> Vec<String> {
+    pub(super) fn admitted(&self) -> Vec<String> {
         let mut hosts = self.all();
         hosts.extend(self.own_pod.get().cloned());
         for invitation in self.invitations.pending().values() {
@@ -119,13 +125,18 @@ impl PeerHosts {
         hosts
     }
 
-    /// A stranded member takes election connections from any server of the members' CA, as Java always
-    /// does. A check against its outdated membership would otherwise prevent the update of that membership.
-    fn filter_while_stranded(&self, port: Port) -> Option<FilterFactory> {
-        let is_open = port == Port::Election && self.is_stranded.load(Ordering::Relaxed);
-        let context = self.tls.0.as_ref().filter(|_| is_open)?.clone();
-        let hosts = self.admitted();
-        Some(Arc::new(move |_| accept_from_any_server(&context, &hosts)))
+    /// Returns a TLS filter that also accepts the other servers of the members' CA.
+    fn filter_for_any_server(&self, mismatch: &NameMismatch) -> Option<FilterFactory> {
+        let (context, hosts, mismatch) = (self.tls.0.clone()?, self.admitted(), mismatch.clone());
+        Some(Arc::new(move |_| {
+            accept_from_any_server(&context, &hosts, mismatch.clone())
+        }))
+    }
+
+    /// Whether a Kerberos principal is that of the members' service, on any host.
+    fn is_service(&self, principal: &str) -> bool {
+        member_host(principal).is_ok()
+            && Principal::parse(principal).is_ok_and(|it| it.first == self.service)
     }
 
     /// Returns the name that the member's certificate must contain: the dialled host if the
@@ -193,6 +204,13 @@ pub struct QuorumSasl {
 /// does.
 pub type RejectionReason = Option<String>;
 
+/// An authenticated incoming connection.
+pub(super) struct Caller {
+    pub(super) wire: FilteredSocket,
+    /// Set for an outsider: why its credentials are not those of a member, although the quorum trusts their issuer.
+    pub(super) outsider: Option<String>,
+}
+
 impl Default for PeerAuthenticator {
     /// Accepts every connection without authentication.
     fn default() -> PeerAuthenticator {
@@ -216,6 +234,9 @@ impl PeerAuthenticator {
         let tls = tls.zip(config.tls.as_ref());
         let hosts = Arc::new(PeerHosts {
             tls: AssertUnwindSafe(tls.as_ref().map(|(context, _)| context.clone())),
+            service: (config.sasl.iter())
+                .filter_map(|sasl| sasl.principal.split(['/', '@']).next())
+                .collect(),
             ..PeerHosts::default()
         });
         Ok(PeerAuthenticator {
@@ -258,9 +279,19 @@ impl PeerAuthenticator {
     /// Admits or rejects an incoming connection.
     pub async fn admit(
         &self,
-        mut stream: TcpStream,
+        stream: TcpStream,
         port: Port,
     ) -> Result<FilteredSocket, RejectionReason> {
+        Ok(self.identify(stream, port, false).await?.wire)
+    }
+
+    /// Like [`PeerAuthenticator::admit`]. With `accepts_outsiders`, the handshakes of an outsider succeed too.
+    pub(super) async fn identify(
+        &self,
+        mut stream: TcpStream,
+        port: Port,
+        accepts_outsiders: bool,
+    ) -> Result<Caller, RejectionReason> {
         if self.serves_invitations(port) {
             match timeout(self.patience, self.hosts.invitations.intercept(stream)).await {
                 Ok(Ok(Some(unread))) => stream = unread,
@@ -277,11 +308,23 @@ impl PeerAuthenticator {
             }
             _ => self.filter.as_ref(),
         };
-        let stranded = filter.and_then(|_| self.hosts.filter_while_stranded(port));
-        let filter = stranded.as_ref().or(filter);
+        // A stranded member takes election connections from any server of the members' CA, as Java always does. A check
+        // against its outdated membership would otherwise prevent the update of that membership.
+        let is_stranded = port == Port::Election && self.hosts.is_stranded.load(Ordering::Relaxed);
+        let mismatch = NameMismatch::default();
+        let lenient = filter.filter(|_| is_stranded || accepts_outsiders);
+        let lenient = lenient.and_then(|_| self.hosts.filter_for_any_server(&mismatch));
+        let filter = lenient.as_ref().or(filter);
         let mut wire = FilteredSocket::new(stream, filter, ConnectionDirection::Accepted);
-        match self.authenticate_incoming(&mut wire, port).await {
-            Ok(()) => Ok(wire),
+        match self
+            .authenticate_incoming(&mut wire, port, accepts_outsiders)
+            .await
+        {
+            Ok(outsider) => {
+                let outsider =
+                    outsider.or_else(|| mismatch.get().filter(|_| !is_stranded).cloned());
+                Ok(Caller { wire, outsider })
+            }
             Err(why) => {
                 wire.linger_close().await;
                 Err(why)
@@ -289,16 +332,17 @@ impl PeerAuthenticator {
         }
     }
 
-    /// Authenticates the peer of an incoming connection.
+    /// Authenticates the peer of an incoming connection. For an outsider's principal, returns why it is no member's.
     async fn authenticate_incoming(
         &self,
         wire: &mut FilteredSocket,
         port: Port,
-    ) -> Result<(), RejectionReason> {
+        accepts_outsiders: bool,
+    ) -> Result<Option<String>, RejectionReason> {
         let shaken = wire.peer_handshake(self.patience).await;
         shaken.map_err(|why| Some(why.to_string()))?;
         let Some(sasl) = &self.sasl else {
-            return Ok(());
+            return Ok(None);
         };
         let mut input = BytesMut::new();
         let greeting = match port {
@@ -309,11 +353,17 @@ impl PeerAuthenticator {
             Port::Quorum | Port::ObserverMaster => 0,
         };
         let mut rest = input.split_off(greeting);
+        let outsider = OnceLock::new();
         if self.begins(wire, &mut rest).await == DetectedProtocol::Sasl {
             let acceptor = (sasl.acceptor)();
-            let may_join = |id: &str| match sasl.principals {
-                true => sasl::is_member(id, &self.hosts.admitted()),
-                false => Ok(()),
+            let may_join = |id: &str| match sasl
+                .principals
+                .then(|| sasl::is_member(id, &self.hosts.admitted()))
+            {
+                Some(Err(why)) if accepts_outsiders && self.hosts.is_service(id) => {
+                    outsider.set(why)
+                }
+                checked => checked.unwrap_or(Ok(())),
             };
             let agreed = timeout(
                 self.patience,
@@ -335,7 +385,7 @@ impl PeerAuthenticator {
         }
         input.unsplit(rest);
         wire.unread(&input);
-        Ok(())
+        Ok(outsider.into_inner())
     }
 
     /// Detects whether the peer starts SASL. A timeout or a disconnect counts as no SASL.
@@ -458,7 +508,7 @@ async fn refuse_plain(stream: TcpStream) -> String {
 }
 
 /// Reads until a member's greeting is complete and returns its length.
-async fn read_hello(
+pub(super) async fn read_hello(
     wire: &mut FilteredSocket,
     input: &mut BytesMut,
 ) -> Result<usize, RejectionReason> {

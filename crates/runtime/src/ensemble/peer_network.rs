@@ -2,7 +2,8 @@
 //! with a permit for its bytes, which applies backpressure to a peer that sends faster than the
 //! core can process.
 
-use super::peer_auth::{PeerAuthenticator, PendingHandshakes};
+use super::outsiders;
+use super::peer_auth::{Caller, PeerAuthenticator, PendingHandshakes, RejectionReason};
 use super::send_queue::{SendQueue, WRITE_BATCH_BYTES};
 #[doc(hidden)]
 pub use crate::compat::ensemble_net::*;
@@ -18,6 +19,7 @@ use crate::tasks::priority;
 use crate::tasks::shared_task;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -102,7 +104,7 @@ impl PeerNetwork {
                     // loop.
                     let asking = tokio::spawn(async move {
                         let peer = stream.peer_addr().ok();
-                        match net.entrance.admit(stream, port).await {
+                        match net.admit(stream, port).await {
                             Ok(wire) => net.start(wire, conn, port, accepted),
                             Err(Some(why)) => {
                                 net.send_to_core(PeerEvent::TurnedAway(RejectedConnection {
@@ -122,6 +124,39 @@ impl PeerNetwork {
                 }
             }
         }
+    }
+
+    /// Returns the connection if it is a member's. An outsider on the election port is first told the membership.
+    async fn admit(
+        &self,
+        stream: TcpStream,
+        port: Port,
+    ) -> Result<FilteredSocket, RejectionReason> {
+        // A member with the wrong certificate needs the handshake's own error.
+        let member = stream
+            .peer_addr()
+            .ok()
+            .and_then(|peer| self.member_at(peer));
+        let accepts_outsiders = port == Port::Election && member.is_none();
+        let Caller { wire, outsider } = self
+            .entrance
+            .identify(stream, port, accepts_outsiders)
+            .await?;
+        let Some(why) = outsider else {
+            return Ok(wire);
+        };
+        Err(Some(match outsiders::inform(self, wire).await {
+            Some(sid) => format!(
+                "it calls itself server {sid}, and was sent only the membership; if it is a former member, stop it. Otherwise: {why}"
+            ),
+            None => why,
+        }))
+    }
+
+    /// The only member at this address, according to the DNS cache.
+    pub(super) fn member_at(&self, peer: SocketAddr) -> Option<Sid> {
+        let is_at = |host: &str, address| self.names.is_at(host, address);
+        self.entrance.hosts.at(peer.ip().to_canonical(), is_at)
     }
 
     /// Connects to the first address that accepts. `hello` is the greeting for an election port.

@@ -140,6 +140,7 @@ impl Outage {
         let voters = members.filter(|it| it.role == Role::Participant);
         let voters = BTreeSet::from_iter(voters.map(|it| it.id));
         (facts.awaits_disk, facts.is_observer) = (view.awaits_disk, !voters.contains(&own));
+        facts.is_unlisted = memberships().all(|it| !it.members.contains_key(&own));
         facts.join_failure = view.join_failure.clone();
         self.add_connections(
             &mut facts,

@@ -78,6 +78,12 @@ impl Peer {
                     && !elections.is_quorum(|sid| sid == own || elections.is_connected(sid)))
     }
 
+    /// The frame that tells a server outside the membership who the members are, and nothing else. There is none while
+    /// this server contacts no member.
+    pub(crate) fn membership_notice(&self) -> Option<Vec<u8>> {
+        (self.is_monitored()).then(|| self.core.elections.membership_notice())
+    }
+
     /// Whether this server has no leader and no prospect of one.
     ///
     /// That is the case once it has been out of contact with both a leader and a
