@@ -224,7 +224,7 @@ impl Wait {
             WaitReason::Foreign => "its data belongs to another history, so it stays out of the quorum".to_owned(),
             WaitReason::NestedDatabase => "has no data, and founds no ensemble because a subdirectory holds a database".to_owned(),
             WaitReason::Loopback { address } => {
-                format!("listens for the other members only on {address}, to which the host in its server.N line resolves")
+                format!("listens for the other members only on {address}, the host in its server.N line")
             }
             WaitReason::Removed => "is not in the ensemble's membership: it was removed or replaced, or has not joined".to_owned(),
             WaitReason::MissingCommit { after_zxid } => {
@@ -273,7 +273,7 @@ impl Wait {
                     .to_owned()
             }
             WaitReason::NestedDatabase => "set dataDir to the directory that its log names, and restart it".to_owned(),
-            WaitReason::Loopback { .. } => "set `quorumListenOnAllIPs=true` in its zoo.cfg, and restart it".to_owned(),
+            WaitReason::Loopback { .. } => "name its host in that line, or set `quorumListenOnAllIPs=true` in its zoo.cfg, and restart it".to_owned(),
             WaitReason::Removed => "stop it. To make it a member, run `zooid member add HOST`, and follow the output".to_owned(),
             WaitReason::MissingCommit { after_zxid } => format!(
                 "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the loss, {}",

@@ -140,6 +140,7 @@ impl Operation for Invite {
             expires: Instant::now() + self.ttl.min(MAX_INVITATION_TTL),
         };
         pending.insert(self.server_id, invitation);
+        own.hosts.changed.notify_waiters();
         Ok(())
     }
 }

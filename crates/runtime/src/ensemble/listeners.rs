@@ -1,5 +1,6 @@
 //! Binds a member's ports and updates them when the membership changes.
 
+use super::loopback;
 use super::peer_network::PeerNetwork;
 #[doc(hidden)]
 pub use crate::compat::ensemble_members::*;
@@ -8,13 +9,12 @@ use crate::state::error::StartError;
 use crate::tasks::inbox::{ListenAddress, MemberInput};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::AbortHandle;
-use zooid_config::{ClientAddress, EnsembleConfig, Member, Membership, Role};
+use zooid_config::{ClientAddress, EnsembleConfig, Membership, Role};
 use zooid_proto::address;
 use zooid_zab::{Port, Sid};
 
@@ -38,13 +38,19 @@ pub struct MemberListeners {
 /// Member ports that are bound but reset connections until [`MemberListeners::open`].
 pub type BoundPorts = BTreeMap<ListenAddress, RejectingListener>;
 
-/// Binds a member's ports before its data is opened. Startup fails if another program still holds
-/// every port of one kind after the configured number of attempts. Other failures, such as a name
-/// that does not resolve yet, are left for [`MemberListeners::open`] to retry.
+/// Binds a member's ports before its data is opened. Startup fails if, after the configured number
+/// of attempts, every port of one kind is held by another program or has another machine's address.
+/// A clone therefore exits before it has contacted a member. Other failures, such as a name that
+/// does not resolve yet, are left for [`MemberListeners::open`] to retry.
 pub async fn bind(
     membership: &Membership,
     settings: &EnsembleConfig,
 ) -> Result<BoundPorts, StartError> {
+    // As in Java, a member that retries forever follows a leader meanwhile.
+    let blocks_start = |error: &io::Error| match error.kind() {
+        io::ErrorKind::AddrNotAvailable => settings.bind_attempts.is_some(),
+        kind => kind == io::ErrorKind::AddrInUse,
+    };
     let mut bound = BoundPorts::new();
     let mut made = 0;
     loop {
@@ -57,9 +63,7 @@ pub async fn bind(
             let port = BoundPort::new(place.1.as_deref(), place.2).await;
             match port.and_then(BoundPort::refuse) {
                 Ok(port) => drop(bound.insert(place, port)),
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                    taken.push((place, error));
-                }
+                Err(error) if blocks_start(&error) => taken.push((place, error)),
                 Err(_) => {}
             }
         }
@@ -209,24 +213,6 @@ pub(crate) fn is_local(host: &str) -> bool {
     std::net::TcpListener::bind((address::resolvable(host), 0)).is_ok()
 }
 
-/// Returns the loopback address to which the line of `own` resolves, if another member is on another host. It blocks for
-/// DNS lookups.
-pub(crate) fn isolating_loopback(membership: &Membership, own: Sid) -> Option<IpAddr> {
-    let resolve = |member: &Member| {
-        let hosts = member
-            .addresses
-            .iter()
-            .map(|it| address::resolvable(&it.host));
-        let found = hosts.flat_map(|host| (host, 0).to_socket_addrs().into_iter().flatten());
-        Vec::from_iter(found.map(|it| it.ip().to_canonical()))
-    };
-    let bound = resolve(membership.members.get(&own)?);
-    let is_remote = |member| resolve(member).iter().any(|ip| !is_local(&ip.to_string()));
-    let is_isolated =
-        bound.iter().all(IpAddr::is_loopback) && membership.members.values().any(is_remote);
-    bound.into_iter().next().filter(|_| is_isolated)
-}
-
 /// The hosts of all members except `own`.
 pub fn other_hosts(membership: &Membership, own: Sid) -> BTreeMap<Sid, Vec<String>> {
     let others = membership
@@ -293,10 +279,10 @@ fn host_of(place: &ListenAddress) -> &str {
 /// Binds an address, with retries, and accepts members on it. `attempts` includes the first one.
 async fn accept(
     net: PeerNetwork,
-    place: ListenAddress,
+    mut place: ListenAddress,
     next: Arc<AtomicUsize>,
     mut bound: Option<RejectingListener>,
-    attempts: Option<u32>,
+    mut attempts: Option<u32>,
 ) {
     let mut made = 1;
     loop {
@@ -305,6 +291,19 @@ async fn accept(
             None => listen(place.1.as_deref(), place.2, 0).await,
         };
         let error = match listener {
+            Ok(listener) if loopback::is_accidental(place.1.as_deref(), &listener) => {
+                tokio::select! {
+                    () = net.clone().accept(listener, place.0, next.clone()) => return,
+                    peer = loopback::remote_peer(&net.entrance.hosts) => tracing::info!(
+                        host = host_of(&place),
+                        port = place.2,
+                        peer,
+                        "listening on all addresses, because this member's name resolves to loopback and a peer is remote"
+                    ),
+                }
+                (place.1, attempts, made) = (None, None, 1);
+                continue;
+            }
             Ok(listener) => return net.accept(listener, place.0, next).await,
             Err(error) => error,
         };

@@ -6,6 +6,7 @@ pub mod elections;
 pub mod invitations;
 pub(crate) mod leadership_request;
 pub mod listeners;
+pub(crate) mod loopback;
 pub mod oracle;
 mod outsiders;
 pub mod peer_auth;

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use zooid_config::EnsembleConfig;
@@ -44,6 +45,8 @@ const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
 pub struct PeerHosts {
     members: RwLock<BTreeMap<Sid, Vec<String>>>,
     pub(crate) invitations: Invitations,
+    /// Signalled when the members or the invitations have changed.
+    pub(crate) changed: AssertUnwindSafe<Notify>,
     /// Set while only a host that is not listed here can bring this member the current membership.
     pub(crate) is_stranded: AtomicBool,
     /// What an outsider is told, once the engine has published it.
@@ -72,6 +75,7 @@ impl PeerHosts {
             }
         }
         *known = hosts;
+        self.changed.notify_waiters();
     }
 
     /// The known hosts of a member.

@@ -223,6 +223,12 @@ impl Listener {
         .await
     }
 
+    /// Whether no other machine can connect.
+    pub(crate) fn is_loopback_only(&self) -> bool {
+        let mut addresses = self.sockets.iter().filter_map(|it| it.local_addr().ok());
+        addresses.all(|it| it.ip().to_canonical().is_loopback())
+    }
+
     /// Returns the first address, or `None` if there is no socket.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         self.sockets.first()?.local_addr().ok()

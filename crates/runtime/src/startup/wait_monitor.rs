@@ -3,7 +3,7 @@
 use super::open::reset_marker;
 use crate::admin::member::own_membership;
 use crate::admin::self_report::is_uninitialised;
-use crate::ensemble::listeners::isolating_loopback;
+use crate::ensemble::loopback::isolating_loopback;
 use crate::ensemble::status::{DialResult, MemberStatus};
 use crate::state::Server;
 use crate::storage::nested_database;
@@ -80,7 +80,7 @@ impl Outage {
                 config_file: (config.file.as_ref())
                     .and_then(|it| Some(std::path::absolute(it).ok()?.to_str()?.to_owned())),
                 has_nested_database: nested_database::explain(config, &server.dirs).is_some(),
-                loopback: loopback.map(|it| it.to_string()),
+                loopback,
                 needs_all_voters: autocreates_with_all_voters(config)
                     && awaits_all_voters(&server.shared),
                 was_reset: reset_marker(&server.dirs).exists(),
