@@ -38,6 +38,11 @@ pub(crate) struct InitArgs {
     /// Make the members authenticate each other with a generated password.
     #[arg(long)]
     quorum_sasl: bool,
+    /// Listen for members on all addresses, for hosts that do not have the address of their name.
+    ///
+    /// A clone of a member's machine can then join the ensemble.
+    #[arg(long)]
+    behind_nat: bool,
     /// Configuration directory on each host.
     #[arg(long, value_name = "DIR", default_value = CONFIG_DIR)]
     config_dir: PathBuf,
@@ -53,6 +58,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<ExitCode> {
     );
     let mut ensemble = NewEnsemble::new(&args.hosts, &args.config_dir, &args.data_dir)?;
     (ensemble.tls, ensemble.quorum_sasl) = (args.tls, args.quorum_sasl);
+    zooid_ops::internal::set_behind_nat(&mut ensemble, args.behind_nat);
     let name = &args.name;
     let dir = args.dir.as_deref().unwrap_or(Path::new(name));
     ensemble.create(dir, |files| {

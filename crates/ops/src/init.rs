@@ -35,6 +35,8 @@ pub struct NewEnsemble {
     pub tls: bool,
     /// Whether members authenticate each other with a shared password.
     pub quorum_sasl: bool,
+    /// Whether the hosts do not have the addresses under which the other members reach them.
+    pub(crate) is_behind_nat: bool,
 }
 
 /// The files that the first administrator connects with.
@@ -89,6 +91,7 @@ impl NewEnsemble {
             data_dir: data_dir.components().collect(),
             tls: false,
             quorum_sasl: false,
+            is_behind_nat: false,
         })
     }
 
@@ -204,11 +207,9 @@ impl NewEnsemble {
             "clientPort"
         };
         writeln!(text, "\n{key}={}", self.client_port())?;
-        if self
-            .hosts()
-            .any(|host| zooid_proto::address::ip(host).is_none())
-        {
-            text += "\n# A host may resolve its own name to a loopback address, as Debian does.\nquorumListenOnAllIPs=true\n";
+        if self.is_behind_nat {
+            text += "\n# The hosts are behind NAT. This also lets a clone of a member join, so never start one in this network.\n\
+                     quorumListenOnAllIPs=true\n";
         }
         text += "\n# After the first start, change the members only with `zooid member`.\n";
         for (id, address) in (1..).zip(self.addresses(QUORUM_PORT)) {

@@ -159,3 +159,7 @@ pub fn finish_reset(config: &zooid_config::Config) -> anyhow::Result<()> {
 pub fn may_have_hashes(source: &crate::backup::Source<'_>) -> bool {
     crate::backup::may_have_hashes(source)
 }
+
+pub fn set_behind_nat(ensemble: &mut crate::init::NewEnsemble, is_behind_nat: bool) {
+    ensemble.is_behind_nat = is_behind_nat;
+}

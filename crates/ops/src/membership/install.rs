@@ -85,11 +85,15 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
             files.push((path, certificate.pem.clone().into_bytes()));
         }
     }
+    // Only this host may be behind NAT.
+    if old_text.as_deref().is_some_and(listens_on_all) {
+        text = with_setting(&text, LISTEN_ON_ALL, Some("true"));
+    }
     let config = parse(file, &text)?;
     for config in old.iter().chain([&config]) {
         check_data(config, file, &invitation)?;
     }
-    check_host(own, &membership, &text)?;
+    check_host(own, &membership, &text, file)?;
     adopt_new_disk(&config.data_dir, file)
         .with_context(|| format!("cannot set the owner of {}", config.data_dir.display()))?;
     if keeps_settings {
@@ -344,11 +348,21 @@ fn check_data(config: &Config, file: &Path, invitation: &Invitation) -> anyhow::
     Ok(())
 }
 
-/// Refuses the wrong host, which would become a voter that no member can reach.
-fn check_host(own: &Member, membership: &Membership, text: &[u8]) -> anyhow::Result<()> {
+const LISTEN_ON_ALL: &str = "quorumListenOnAllIPs";
+
+fn listens_on_all(text: &[u8]) -> bool {
     let entries = properties::parse(text).unwrap_or_default();
-    let binds_all = (entries.iter())
-        .any(|it| it.key == "quorumListenOnAllIPs" && it.value.trim().eq_ignore_ascii_case("true"));
+    (entries.iter())
+        .any(|it| it.key == LISTEN_ON_ALL && it.value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Refuses the wrong host, which would become a voter that no member can reach.
+fn check_host(
+    own: &Member,
+    membership: &Membership,
+    text: &[u8],
+    file: &Path,
+) -> anyhow::Result<()> {
     let peer = &own.addresses[0];
     // Behind NAT, the listed address is not local. On the host of another member, that is no explanation.
     let mut hosts = (membership.members.values())
@@ -357,14 +371,21 @@ fn check_host(own: &Member, membership: &Membership, text: &[u8]) -> anyhow::Res
     let is_listed_host = hosts.any(|host| {
         !address::is_wildcard(host) && TcpListener::bind((address::resolvable(host), 0)).is_ok()
     });
-    let host = if binds_all && !is_listed_host {
+    let host = if listens_on_all(text) && !is_listed_host {
         "0.0.0.0"
     } else {
         address::resolvable(&peer.host)
     };
     if let Err(error) = TcpListener::bind((host, peer.election_port)) {
+        let nat = match error.kind() == ErrorKind::AddrNotAvailable && !is_listed_host {
+            true => format!(
+                ". If that address leads here through NAT, first add {LISTEN_ON_ALL}=true to {}",
+                file.display()
+            ),
+            false => String::new(),
+        };
         bail!(
-            "cannot listen on {} for server.{}: {error}. Run this command on that host, with its old server stopped",
+            "cannot listen on {} for server.{}: {error}. Run this command on that host, with its old server stopped{nat}",
             address::join(&peer.host, peer.election_port),
             own.id
         );
