@@ -13,7 +13,9 @@ use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, Finding, Level, Status, Survey, redact_config,
     redact_metrics,
 };
-use zooid_ops::internal::{check_founder, check_readable_secrets, open_subtrees};
+use zooid_ops::internal::{
+    check_founder, check_listen_on_all, check_readable_secrets, open_subtrees,
+};
 use zooid_probe::internal::check_exposure;
 use zooid_runtime::security::certificates::TlsContexts;
 use zooid_store::AtomicFile;
@@ -69,7 +71,8 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     if let Some(local) = args.ensemble.local_config() {
         let readable = check_readable_secrets(&local).into_iter();
         further.extend(readable.map(|it| ("exposure", it)));
-        further.extend(check_founder(&local).map(|it| ("configuration", it)));
+        let notes = [check_founder(&local), check_listen_on_all(&local)];
+        further.extend(notes.into_iter().flatten().map(|it| ("configuration", it)));
     }
     let (survey, plaintext, open) = block_on(async {
         let survey = args.ensemble.survey(&mut prober, member.as_ref()).await;

@@ -3,6 +3,7 @@
 pub use crate::access_details::{add_access_details, known_users};
 pub use crate::backup::list::{GapBetweenTimelines, ListingWithKeys, gaps_between};
 pub use crate::backup::verify::verify_in_slices;
+pub use crate::clone_exposure::check_listen_on_all;
 pub use crate::kept_membership::check_founder;
 pub use crate::limit_preview::{LimitPreview, canonical_subject, is_mistyped_network};
 pub use crate::policy_views::UpdateOutcome;

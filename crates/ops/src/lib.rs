@@ -10,6 +10,7 @@ pub mod accounts;
 pub mod administrator;
 pub mod backup;
 pub mod bootstrap;
+mod clone_exposure;
 pub mod compact;
 pub mod container;
 pub mod credentials;

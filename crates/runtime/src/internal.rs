@@ -34,6 +34,11 @@ pub fn restore(server: &Server, request: RestoreRequest) {
     server.runtime().core.post(CoreMessage::Restore(request));
 }
 
+/// Whether this machine has the address of `host`. It blocks for a DNS lookup.
+pub fn is_local(host: &str) -> bool {
+    crate::ensemble::listeners::is_local(host)
+}
+
 pub fn has_core_exited(server: &Server) -> bool {
     server.runtime().core.has_exited()
 }
