@@ -16,6 +16,7 @@ from harness.process import Process
 from harness.server import ZOOID
 from storage.backup import aged_bucket
 
+from . import volume
 from .journal import within
 from .volume import Volume
 
@@ -54,10 +55,13 @@ class Host(Process):
         self.tls: ssl.SSLContext | None = None
         self.network = network.Host(name)
         self.network.set_address(self.ip)
-        # `ip netns exec` gives each command a mount namespace of its own.
-        self.prefix = [*self.network.prefix, "sh", "-c", f'mount --rbind "$0" {ROOT} && cd {ROOT} && exec "$@"', str(self.root)]
         self._rules: list[str] = []
         self._firewall = threading.Lock()
+
+    @property
+    def prefix(self) -> list[str]:
+        """The words that run a command on this host. `ip netns exec` gives each command a mount namespace of its own."""
+        return [*self.network.prefix, "sh", "-c", f'mount --rbind "$0" {ROOT} && cd {ROOT} && exec "$@"', str(self.root)]
 
     @property
     def port(self) -> int:
@@ -86,6 +90,18 @@ class Host(Process):
             self.kill()
             self.start()
 
+    def copy_from(self, source: "Host") -> None:
+        """Replaces the configuration and the data with those of a host whose server does not write."""
+        for original, copy in (source.conf, self.conf), (source.data, self.data):
+            volume.clear(copy)
+            volume.copy(original, copy)
+        self.sid = source.sid
+
+    def swap_addresses(self, other: "Host") -> None:
+        """Exchanges the network namespaces of two stopped hosts, which keeps all ARP caches valid."""
+        self.network, other.network = other.network, self.network
+        self.ip, other.ip = other.ip, self.ip
+
     def render(self) -> None:
         """Replaces `zoo.cfg` with its template, as configuration management does."""
         rendered = self.conf / "rendered"
@@ -105,16 +121,19 @@ class Host(Process):
             self._rules.remove(rule)
             network.firewall(*self._rules, prefix=self.network.prefix)
 
-    def mode(self) -> str | None:
-        """The role that `srvr` reports, or `None` if the server does not serve."""
+    def srvr(self) -> dict[str, str]:
+        """The fields of the reply to `srvr`, or none if the server does not answer."""
         try:
             plain = socket.create_connection((self.ip, self.port), REQUEST_TIMEOUT_S)
             with self.tls.wrap_socket(plain) if self.tls else plain as stream:
                 stream.sendall(b"srvr")
-                found = re.search(r"^Mode: (\S+)", stream.makefile().read(), re.MULTILINE)
+                return dict(re.findall(r"^(\w+): (\S+)", stream.makefile().read(), re.MULTILINE))
         except OSError:
-            return None
-        return found[1] if found else None
+            return {}
+
+    def mode(self) -> str | None:
+        """The server's role, or `None` if it does not serve."""
+        return self.srvr().get("Mode")
 
     def metrics(self) -> dict[str, float]:
         with contextlib.closing(http.client.HTTPConnection(self.ip, HTTP_PORT, timeout=REQUEST_TIMEOUT_S)) as connection:
