@@ -376,7 +376,7 @@ impl CoreDependencies<'_> {
         let max_busy = Duration::from_millis(boot.params.tick_ms * boot.params.sync_limit);
         let (membership, now) = (boot.config.clone(), clock.now());
         let mut peer = Peer::with_options(boot, &options, now.mono_ms as u64);
-        let is_offered = zooid_config::internal::conditional_commit(&extensions);
+        let is_offered = zooid_config::internal::conditional_commit(extensions);
         zooid_zab::internal::set_conditional_commit(&mut peer, is_offered);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);

@@ -1,5 +1,6 @@
 //! Tests of peers in ensembles, and against the packets that Java sends and expects.
 
+mod conditional_commit;
 mod detection;
 #[cfg(feature = "mutations")]
 mod detector_mutations;
