@@ -1,5 +1,11 @@
 //! The numbered scenarios of the protocol specification. Each is a kind of run designed to expose
 //! one mistake, with the safeguards that it tests and the events that it must cover.
+//!
+//! Three scenarios have tests outside the simulator:
+//!
+//! - 12, a snapshot is written while transactions are applied: `a_fuzzy_snapshot_and_its_log_give_the_live_tree` in `tree`
+//! - 16, learners have accepted a later epoch: `leader_steps_down_for_a_voter_with_a_later_accepted_epoch` in `zab`
+//! - 20, a server sends votes continuously: `redundant_notifications_do_not_extend_finalize_wait` in `zab`
 
 pub use super::plan::{DriverGuarantee, Safeguard};
 #[cfg(feature = "mutations")]
