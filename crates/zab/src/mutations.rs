@@ -71,6 +71,10 @@ pub enum PeerSafeguard {
     ResumeBarrier,
     /// A leader answers a `sync` or a revalidation only after a quorum has confirmed its role.
     SyncNeedsQuorum,
+    /// A leader completes its barrier only after a quorum has confirmed its role.
+    BarrierNeedsQuorum,
+    /// Only a round that began after a request confirms the leader's role for that request.
+    RoundAfterRequest,
     /// A leader confirms a session renewal only after a quorum has confirmed its role.
     RenewalNeedsQuorum,
     /// A connection sends a reply only while its session's lease is valid (`node::conn`).

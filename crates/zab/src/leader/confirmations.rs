@@ -88,7 +88,9 @@ impl Confirmations {
 
     /// Returns the first round that begins after this moment, which is when the driver takes its PING.
     fn require_next_round(&mut self, core: &PeerContext) -> i64 {
-        let is_unsent = self.started > self.confirmed && self.taken_at_start == core.out.taken();
+        let is_unsent = self.started > self.confirmed
+            && (self.taken_at_start == core.out.taken()
+                || without(PeerSafeguard::RoundAfterRequest));
         self.required = self.started + i64::from(!is_unsent);
         self.required
     }
@@ -103,7 +105,10 @@ impl Leader {
     pub(crate) fn request_barrier(&mut self, id: u64, core: &mut PeerContext) {
         if self.phase == Phase::Broadcast {
             let needs = Prerequisites {
-                round: self.confirmations.require_next_round(core),
+                round: match without(PeerSafeguard::BarrierNeedsQuorum) {
+                    true => 0,
+                    false => self.confirmations.require_next_round(core),
+                },
                 // A follower may have applied any proposal.
                 after_zxid: match without(PeerSafeguard::BarrierAwaitsProposals) {
                     true => 0,
