@@ -130,6 +130,8 @@ impl Server {
         let mut step = Step {
             process,
             storage: &mut self.storage,
+            sid: self.sid,
+            scenario,
             now,
             outputs: Vec::new(),
         };
@@ -164,6 +166,8 @@ impl Server {
 struct Step<'a> {
     process: &'a mut Process,
     storage: &'a mut Storage,
+    sid: Sid,
+    scenario: &'a Scenario,
     now: u64,
     outputs: Vec<Output>,
 }
@@ -323,8 +327,12 @@ impl Step<'_> {
 
     fn apply(&mut self, proposal: &Proposal) {
         self.process.applied.push(proposal.zxid);
-        let unanswered = self.process.syncs.front();
-        if unanswered.is_some_and(|sync| sync.number < request_number(proposal)) {
+        let number = request_number(proposal);
+        // Each server has one client. Another client's write may overtake the `sync`.
+        let is_overtaken = |sync: &Sent| {
+            sync.number < number && self.scenario.requests[number as usize].1 == self.sid
+        };
+        if self.process.syncs.front().is_some_and(is_overtaken) {
             self.outputs.push(Output::Violates(Invariant::Ordered));
         }
         self.serve();
