@@ -42,6 +42,13 @@ pub(super) enum Coverage {
     Snapshot,
     /// A `sync` or a barrier completes.
     Answer,
+    /// Two leaders serve, and a `sync` or a barrier waits at a member of the old epoch, which lacks a transaction
+    /// that the new leader had committed before the request.
+    TwoLeaders,
+    /// The isolated server stops serving before the partition heals.
+    StepDown,
+    /// A server that lacks a committed transaction has won an election, so discovery must stop it.
+    StaleWinner,
 }
 
 /// All that any serving member has applied.

@@ -2,7 +2,7 @@
 //!
 //! Requests and faults can come between any two events. Packets and disk operations come in every order, or in a fixed
 //! one with a few late events, as the scenario says. Connections open and heartbeats arrive at once. Time passes only
-//! while nothing else can happen.
+//! while nothing else can happen, and a partition heals only then.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
@@ -15,7 +15,7 @@ use zooid_zab::Sid;
 use zooid_zab::mutations::{PeerSafeguard, disable};
 
 use super::checks::{Committed, Coverage, Invariant};
-use super::network::{Network, Stream};
+use super::network::{Network, Partition, Stream};
 use super::scenario::{Fault, Request, Scenario};
 use super::server::{Event, Output, Port, Sent, Summary};
 use super::server_graph::{NodeId, ServerGraph};
@@ -52,6 +52,8 @@ pub(super) enum Action {
     HoldDisk(Sid),
     Request(Request, Sid),
     Fault(Fault),
+    /// The partition ends, and the stalled packets of this port arrive first.
+    Heal(Port),
     /// The next timer expires.
     Wait,
 }
@@ -155,10 +157,8 @@ impl Model for Ensemble {
         }
         let progress = view.progress();
         let is_ordered = state.faults >= self.scenario.fixed_order_from;
-        match progress
-            .iter()
-            .find(|&&it| is_ordered && it != Action::Wait && !view.is_held(it))
-        {
+        let is_prompt = |it| !matches!(it, Action::Wait | Action::Heal(_)) && !view.is_held(it);
+        match progress.iter().find(|&&it| is_ordered && is_prompt(it)) {
             Some(&next) => view.add_with_delay(next, actions),
             None => actions.extend(progress),
         }
@@ -207,16 +207,29 @@ impl Transition<'_> {
         if self.state.violation.is_some() {
             return Vec::new();
         }
-        let streams = self.state.network.streams.iter().enumerate();
-        let in_flight = streams.filter(|(_, stream)| !stream.events.is_empty());
+        let in_flight = self.state.network.deliverable();
         let mut actions = Vec::from_iter(in_flight.map(|(at, it)| Action::Deliver(at, label(it))));
         let busy = self.running().filter(|&sid| self.summary(sid).is_disk_busy);
         actions.extend(busy.map(Action::Persist));
+        if let Some(partition) = self.state.network.partition.filter(|_| actions.is_empty()) {
+            return self.wait_or_heal(partition);
+        }
         let may_wait = match actions.is_empty() {
             true => self.has_quorum() && !self.is_settled(),
             false => actions.iter().all(|&it| self.is_held(it)) && self.is_reconnect_due(),
         };
         actions.extend(may_wait.then_some(Action::Wait));
+        actions
+    }
+
+    /// The steps of an ensemble in which only stalled packets are in flight.
+    fn wait_or_heal(&self, partition: Partition) -> Vec<Action> {
+        let (min_ms, max_ms) = self.model.scenario.partition_ms;
+        let may_last = self.next_timeout() - partition.since_ms <= max_ms;
+        let mut actions = Vec::from_iter(may_last.then_some(Action::Wait));
+        if !may_last || self.state.now - partition.since_ms >= min_ms {
+            actions.extend([Port::Election, Port::Quorum].map(Action::Heal));
+        }
         actions
     }
 
@@ -274,11 +287,15 @@ impl Transition<'_> {
     }
 
     fn add_faults(&self, actions: &mut Vec<Action>) {
-        // An ensemble without a request is in the state of one that has completed it.
-        if self.state.faults == self.model.scenario.max_faults || self.state.requests == 0 {
+        let scenario = &self.model.scenario;
+        // An ensemble without a request is in the state of one that has completed it. But a partition needs the
+        // requests for its new leader.
+        let is_early =
+            self.state.requests == 0 && !matches!(scenario.first_fault, Some(Fault::Isolate(_)));
+        if self.state.faults == scenario.max_faults || is_early {
             return;
         }
-        if let (0, Some(fault)) = (self.state.faults, self.model.scenario.first_fault) {
+        if let (0, Some(fault)) = (self.state.faults, scenario.first_fault) {
             return actions.push(Action::Fault(fault));
         }
         for sid in self.running() {
@@ -290,11 +307,10 @@ impl Transition<'_> {
 
     /// The next message that needs no decision of the search, or else one whether it is late.
     fn next_immediate(&self) -> Option<(usize, &Stream)> {
-        let mut streams = self.state.network.streams.iter().enumerate();
+        let mut streams = self.state.network.deliverable();
         let opens =
             |it: &Stream| matches!(it.events[..], [Event::Accepted(..) | Event::Dialed(_), ..]);
-        let is_due =
-            |it: &Stream| it.port == Port::Election && !it.is_held && !it.events.is_empty();
+        let is_due = |it: &Stream| it.port == Port::Election && !it.is_held;
         (streams.clone().find(|(_, it)| opens(it)))
             .or_else(|| streams.find(|(_, it)| is_due(it)))
             .filter(|_| self.state.violation.is_none())
@@ -355,6 +371,12 @@ impl Transition<'_> {
                 state.faults += 1;
                 state.network.reset(|from, to| (from, to) == (a, b));
             }
+            Action::Fault(Fault::Isolate(isolated)) => {
+                state.faults += 1;
+                let since_ms = state.now;
+                state.network.partition = Some(Partition { isolated, since_ms });
+            }
+            Action::Heal(first) => state.network.heal(first),
             Action::Wait => self.wait(),
         }
         self.deliver_immediate();
@@ -435,7 +457,33 @@ impl Transition<'_> {
         }
     }
 
+    /// Records the coverage that depends on a state, and not on an event.
+    fn show_state(&mut self) {
+        let summaries = SIDS.map(|sid| self.summary(sid));
+        let leaders = || summaries.iter().filter(|it| it.is_leading);
+        let epochs = || leaders().filter_map(|it| it.serving_epoch);
+        let (old, new) = (epochs().min(), epochs().max());
+        let has_stale_request = |it: &&Summary| it.serving_epoch == old && it.awaited > it.applied;
+        let is_stale_winner = |it: &&Summary| {
+            it.serving_epoch.is_none() && !it.durable.starts_with(&self.state.committed.zxids)
+        };
+        let has_stepped_down = |partition: Partition| {
+            let isolated = self.summary(partition.isolated);
+            isolated.is_running && isolated.serving_epoch.is_none()
+        };
+        let shown = [
+            (old < new && summaries.iter().any(has_stale_request)).then_some(Coverage::TwoLeaders),
+            (leaders().any(is_stale_winner)).then_some(Coverage::StaleWinner),
+            (self.state.network.partition.is_some_and(has_stepped_down))
+                .then_some(Coverage::StepDown),
+        ];
+        for coverage in shown.into_iter().flatten() {
+            self.show(coverage);
+        }
+    }
+
     fn finish(mut self) -> State {
+        self.show_state();
         // A peer that has panicked cannot be replayed.
         if self.state.violation.is_none() {
             self.state.servers = (self.state.servers).map(|node| self.cache.graph.canonical(node));

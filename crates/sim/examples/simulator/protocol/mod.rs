@@ -22,6 +22,7 @@ use ensemble::Ensemble;
 use scenario::{Scenario, Scope};
 
 /// Each rule, the scenario that must detect its absence, and the invariant that fails then.
+#[rustfmt::skip]
 const MUTATIONS: &[(PeerSafeguard, &str, Invariant)] = &[
     (AckAfterFlush, "two writes", Invariant::Durable),
     (OwnAckAfterFlush, "two writes", Invariant::Durable),
@@ -29,13 +30,18 @@ const MUTATIONS: &[(PeerSafeguard, &str, Invariant)] = &[
     (LoggedAfterFlush, "two writes", Invariant::Durable),
     (ApplyAfterFlush, "two writes", Invariant::Durable),
     (LoggedNeedsQuorum, "weights", Invariant::Durable),
-    (
-        RejoinAcknowledges,
-        "a restart and a fault",
-        Invariant::NothingLost,
-    ),
+    (RejoinAcknowledges, "a restart and a fault", Invariant::NothingLost),
     (LoggedAfterAnswers, "pipelined sync", Invariant::Ordered),
     (BarrierAwaitsProposals, "leader's barrier", Invariant::Fresh),
+    (SyncNeedsQuorum, "deposed leader's sync", Invariant::Fresh),
+    (SyncNeedsQuorum, "deposed leader's follower", Invariant::Fresh),
+    (BarrierNeedsQuorum, "deposed leader's barrier", Invariant::Fresh),
+    (RoundAfterRequest, "deposed leader's round", Invariant::Fresh),
+    (PositionsCompared, "leader's restart", Invariant::NothingLost),
+    (EpochAfterHistory, "two faults", Invariant::NothingLost),
+    (HistoryAckAfterFlush, "two faults", Invariant::Durable),
+    (HistoryNeedsQuorum, "two faults", Invariant::Durable),
+    (ServeAfterUpToDate, "two faults", Invariant::Durable),
 ];
 
 /// The result of one scenario.

@@ -23,6 +23,20 @@ pub(super) struct Stream {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Network {
     pub(super) streams: Vec<Stream>,
+    pub(super) partition: Option<Partition>,
+}
+
+/// Separates one server from the others. Their streams stall, and lose nothing, as with TCP.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Partition {
+    pub(super) isolated: Sid,
+    pub(super) since_ms: u64,
+}
+
+impl Partition {
+    fn separates(self, stream: &Stream) -> bool {
+        stream.from == self.isolated || stream.to == self.isolated
+    }
 }
 
 impl Network {
@@ -69,6 +83,21 @@ impl Network {
             stream.events.push(Event::Closed(stream.conn));
         }
         self.streams.retain(|it| (it.to, it.conn) != (from, conn));
+    }
+
+    /// The streams whose next event can arrive, with their indices.
+    pub(super) fn deliverable(&self) -> impl Iterator<Item = (usize, &Stream)> + Clone {
+        let is_stalled = |stream| self.partition.is_some_and(|it| it.separates(stream));
+        let streams = self.streams.iter().enumerate();
+        streams.filter(move |&(_, stream)| !stream.events.is_empty() && !is_stalled(stream))
+    }
+
+    /// Ends the partition. What it has stalled arrives on the port `first`, and is late on the other.
+    pub(super) fn heal(&mut self, first: Port) {
+        let partition = self.partition.take().expect("a partition exists");
+        for stream in self.streams.iter_mut().filter(|it| partition.separates(it)) {
+            stream.is_held = stream.port != first && !stream.events.is_empty();
+        }
     }
 
     /// Takes the next event of a stream.

@@ -26,6 +26,8 @@ pub(super) enum Fault {
     Restart(Sid),
     /// The connections between two servers are reset, and can be opened again.
     BreakLink(Sid, Sid),
+    /// A partition separates the server from the others until it heals. Only a first fault can be one.
+    Isolate(Sid),
 }
 
 /// A search from a serving ensemble, which server 3 leads.
@@ -34,10 +36,12 @@ pub(super) struct Scenario {
     pub(super) name: &'static str,
     /// The requests and their servers. They are sent in this order, without waiting for replies.
     pub(super) requests: &'static [(Request, Sid)],
-    /// The limit on crashes, restarts and broken links together.
+    /// The limit on faults of all kinds together.
     pub(super) max_faults: u8,
     /// The only first fault, if it cannot be any.
     pub(super) first_fault: Option<Fault>,
+    /// The shortest and the longest duration of a partition.
+    pub(super) partition_ms: (u64, u64),
     /// Once this many faults have happened, packets and disk operations no longer come in every order, but in a
     /// fixed one. Votes always do.
     pub(super) fixed_order_from: u8,
@@ -56,6 +60,7 @@ const BASE: Scenario = Scenario {
     requests: &[(Write, 3)],
     max_faults: 0,
     first_fault: None,
+    partition_ms: (0, 0),
     fixed_order_from: u8::MAX,
     max_late: 0,
     groups: "",
@@ -64,6 +69,22 @@ const BASE: Scenario = Scenario {
 };
 
 const RECOVERY: &[Coverage] = &[FollowerFirst, NewLeader, Truncation];
+
+/// A partition isolates the leader. The others replace it after 500 ms, and it steps down after one second.
+const PARTITION: Scenario = Scenario {
+    max_faults: 1,
+    first_fault: Some(Fault::Isolate(3)),
+    partition_ms: (0, 1_100),
+    fixed_order_from: 1,
+    shows: &[TwoLeaders, Answer],
+    ..BASE
+};
+
+/// The partition heals while both leaders serve.
+const SHORT_PARTITION: Scenario = Scenario {
+    partition_ms: (500, 500),
+    ..PARTITION
+};
 
 #[rustfmt::skip]
 const SMALL: &[Scenario] = &[
@@ -75,6 +96,11 @@ const SMALL: &[Scenario] = &[
     Scenario { name: "other's sync", requests: &[(Write, 1), (Sync, 2), (Sync, 3)], shows: &[FollowerFirst, Answer], ..BASE },
     Scenario { name: "leader's barrier", requests: &[(Write, 1), (Barrier, 3)], shows: &[FollowerFirst, Answer], ..BASE },
     Scenario { name: "weights", groups: "group.1=1:2:3\nweight.1=2\n", ..BASE },
+    Scenario { name: "deposed leader's sync", requests: &[(Write, 2), (Sync, 3)], shows: &[TwoLeaders, StepDown, Answer], ..PARTITION },
+    Scenario { name: "deposed leader's barrier", requests: &[(Write, 2), (Barrier, 3)], ..SHORT_PARTITION },
+    Scenario { name: "deposed leader's round", requests: &[(Sync, 3), (Write, 2), (Sync, 3)], ..SHORT_PARTITION },
+    Scenario { name: "deposed leader's follower", requests: &[(Write, 1), (Sync, 2)], first_fault: Some(Fault::Isolate(1)), groups: "group.1=1:2:3\nweight.1=3\n", ..SHORT_PARTITION },
+    Scenario { name: "leader's restart", max_faults: 1, first_fault: Some(Fault::Restart(3)), fixed_order_from: 1, max_late: 1, shows: &[NewLeader, StaleWinner], ..BASE },
 ];
 
 #[rustfmt::skip]
@@ -84,6 +110,9 @@ const LARGE: &[Scenario] = &[
     Scenario { name: "a fault beside two writes", requests: &[(Write, 1), (Write, 2)], max_faults: 1, fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
     Scenario { name: "a fault beside a sync", requests: &[(Write, 1), (Sync, 2)], max_faults: 1, fixed_order_from: 1, shows: &[NewLeader, Answer], ..BASE },
     Scenario { name: "snapshots", max_faults: 2, first_fault: Some(Fault::Restart(1)), fixed_order_from: 1, max_late: 1, sends_snapshots: true, shows: &[NewLeader, Snapshot], ..BASE },
+    Scenario { name: "a partition and a late event", requests: &[(Write, 2), (Sync, 3)], max_late: 1, ..SHORT_PARTITION },
+    Scenario { name: "a partition and a fault", requests: &[(Write, 2), (Sync, 3)], max_faults: 2, ..SHORT_PARTITION },
+    Scenario { name: "a partition beside two writes", requests: &[(Write, 3), (Write, 2), (Sync, 3)], shows: &[TwoLeaders, Truncation, Answer], ..SHORT_PARTITION },
 ];
 
 impl Scenario {

@@ -70,6 +70,10 @@ pub(super) enum Output {
 pub(super) struct Summary {
     pub(super) is_running: bool,
     pub(super) serving_epoch: Option<i64>,
+    /// Whether it has won an election. It need not be established.
+    pub(super) is_leading: bool,
+    /// How many transactions its unanswered requests must reflect.
+    pub(super) awaited: usize,
     pub(super) is_disk_busy: bool,
     pub(super) timeout: Option<u64>,
     pub(super) durable: Vec<i64>,
@@ -108,9 +112,12 @@ impl Server {
 
     pub(super) fn summary(&self) -> Summary {
         let process = self.process.as_ref();
+        let unanswered = (process.into_iter()).flat_map(|it| it.syncs.iter().chain(&it.barrier));
         Summary {
             is_running: process.is_some(),
             serving_epoch: process.and_then(|it| serving_epoch(it.role)),
+            is_leading: process.is_some_and(|it| matches!(it.role, Role::Leading { .. })),
+            awaited: unanswered.map(|sent| sent.committed).max().unwrap_or(0),
             is_disk_busy: process.is_some_and(|it| !it.disk_queue.is_empty()),
             timeout: process.and_then(|it| it.peer.poll_timeout()),
             durable: self.storage.history.clone(),
