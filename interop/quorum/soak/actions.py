@@ -15,13 +15,14 @@ from harness.network import BRIDGE_ADDRESS
 from harness.server import installed_library, java_command
 from quorum.repair.faults import ENTRY_HEADER, entries, flip_bit
 
-from . import membership, stops, volume
+from . import membership, recovery, stops, strays, volume
 from .deployment import TOKEN, Deployment
 from .host import CONFIG, Host
 from .journal import FULL, HUNG, OUTAGE, POLL_INTERVAL_S, SYNC_LIMIT_EVIDENT_S, within
 from .ledger import Ledger
 from .plan import COMMANDS, Step
 from .policy import Policy
+from .workloads import Workloads
 
 RELEASED = os.environ.get("ZOOID_RELEASED", "")
 FIRST_WRITE_TIMEOUT_S = 20
@@ -29,6 +30,8 @@ FIRST_WRITE_TIMEOUT_S = 20
 FULL_DISK_EVIDENT_S = 5
 ALARM_FREE_BYTES = 3 * volume.MIB
 """Less than the smallest margin of the capacity alarm, and more than a server needs to keep running."""
+MIN_STRAY_S = 4
+"""How long a clone or a retired host runs at least, unless it exits."""
 NO_SPACE = "No space left on device"
 
 
@@ -36,12 +39,16 @@ NO_SPACE = "No space left on device"
 class Action:
     site: Deployment
     policy: Policy
-    ledger: Ledger
+    workloads: Workloads
     step: Step
     host: Host
     bystanders: list[Host]
     """The members that no step of this round acts on."""
     concurrent: list[Step]
+
+    @property
+    def ledger(self) -> Ledger:
+        return self.workloads.ledger
 
     def run(self) -> None:
         method: Callable[[], None] = getattr(self, self.step.action.replace("-", "_"))
@@ -166,13 +173,44 @@ class Action:
         membership.add(self.site, self.step.interrupted)
 
     def remove(self) -> None:
-        membership.remove(self.site, self.host)
+        with self._retiring():
+            membership.remove(self.site, self.host)
 
     def replace(self) -> None:
-        if self.step.variant == "dead":
+        with self._retiring():
+            membership.replace(self.site, self.host, self.step.interrupted)
+
+    @contextlib.contextmanager
+    def _retiring(self) -> Iterator[None]:
+        """A host that `returns` has missed its removal, so its files still make it a voter."""
+        if self.step.variant in ("dead", "returns"):
             self._crash()
             self._hold("down", 0)
-        membership.replace(self.site, self.host, self.step.interrupted)
+        yield
+        if self.step.variant == "returns":
+            with strays.booted(self.site, self.ledger, [self.host], self.site.journal.strays):
+                strays.wait_for_exit([self.host], max(self.step.duration_s, MIN_STRAY_S))
+
+    def clone(self) -> None:
+        """A second machine boots with the member's files while the member is down, and keeps running after its start."""
+        site, stray = self.site, self.site.stray
+        self._crash()
+        stray.copy_from(self.host)
+        if self.step.variant == "old-address":
+            self.host.swap_addresses(stray)
+            site.publish_names()
+        with strays.booted(site, self.ledger, [stray], site.journal.strays):
+            self._hold("down", 0)
+            self.host.join(self.step.interrupted)
+            strays.wait_for_exit([stray], MIN_STRAY_S)
+
+    def recover(self) -> None:
+        voters = len(self.site.members)
+        lost = recovery.lose_quorum(self.site, self.workloads, self.host)
+        if self.step.variant == "grown":
+            self.add()
+        recovery.boot_lost_hosts(self.site, self.ledger, lost)
+        recovery.rebuild(self.site, voters)
 
     def outage(self) -> None:
         assert self.site.bucket
@@ -263,14 +301,15 @@ def take_image(host: Host) -> None:
         volume.copy(host.data, host.image)
 
 
-def assign(site: Deployment, policy: Policy, ledger: Ledger, steps: list[Step]) -> list[Action]:
+def assign(site: Deployment, policy: Policy, workloads: Workloads, steps: list[Step]) -> list[Action]:
     """Gives each step a member in its target role, or another one if an earlier step has taken that."""
     roles = {host: {host.mode(), "writer" if host.metrics().get("backup_writes") else None} for host in site.members}
+    roles[max(site.members, key=lambda host: host.sid)].add("highest")
     free, actions = list(site.members), []
     for step in steps:
         candidates = [host for host in free if step.target in roles[host]] or free or site.members
         host = candidates[step.choice % len(candidates)]
         if step.needs_member:
             free.remove(host)
-        actions.append(Action(site, policy, ledger, step, host, free, [other for other in steps if other is not step]))
+        actions.append(Action(site, policy, workloads, step, host, free, [other for other in steps if other is not step]))
     return actions

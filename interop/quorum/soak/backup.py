@@ -35,11 +35,12 @@ def completeness(site: Deployment, ledger: Ledger) -> Iterator[str]:
     def is_complete() -> bool:
         timelines[:] = site.report("backup", "list", *location(site))["timelines"]
         ends = [int(one["to_zxid"], 16) for timeline in timelines for one in timeline["restorable"]]
-        return len(timelines) == len(ends) == 1 and not timelines[0]["gaps"] and ends[0] >= ledger.last_zxid
+        return len(timelines) == len(ends) == expected and not any(one["gaps"] for one in timelines) and max(ends) >= ledger.last_zxid
 
     timelines: list[Any] = []
+    expected = 1 + site.recoveries
     if not within(CATCH_UP_TIMEOUT_S, is_complete, interval_s=1.5):
-        yield f"after {CATCH_UP_TIMEOUT_S} s, the backup is not one gapless timeline up to {ledger.last_zxid:#x}: {timelines}"
+        yield f"after {CATCH_UP_TIMEOUT_S} s, the backup is not {expected} gapless timelines up to {ledger.last_zxid:#x}: {timelines}"
     site.zooid("backup", "verify", *location(site))
 
 

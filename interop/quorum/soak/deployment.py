@@ -48,17 +48,22 @@ class Deployment:
         size = SMALL_VOLUME_MIB if profile.small_volumes else VOLUME_MIB
         self.hosts = [Host(logs, f"zk{number}", number, size) for number in range(1, MAX_VOTERS + 2)]
         self.members, self.spares = self.hosts[: profile.voters], self.hosts[profile.voters :]
-        self.membership_changes = 0
+        self.membership_changes = self.recoveries = 0
+        self.stray = Host(logs, "stray", 60, size)
+        """Boots copies of the members' files. No name resolves to it."""
         self.standby = Host(logs, STANDBY, 100, VOLUME_MIB)
         self.observers = [Host(logs, "observer", 50, VOLUME_MIB)] if profile.observer else []
         Volume(BACKUP, VOLUME_MIB)
         self.bucket = aged_bucket.AgedBucket(BUCKET_ADDRESS, AGED_DAYS, AGED_PAGE_S, network.BRIDGE_ADDRESS) if profile.bucket else None
         self.backup = aged_bucket.LOCATION if profile.bucket else str(BACKUP)
         self.memory_limits: list[MemoryLimit] = []
-        local = {name: ["127.0.0.1"] for name in ("localhost", os.uname().nodename)}
-        network.set_hosts(local | {host.name: [host.ip] for host in [*self.hosts, *self.observers, self.standby]})
+        self.publish_names()
         self.login = ("app", "app-password") if profile.logins_required else None
         self.public_key = self.zooid("backup", "keygen", BACKUP_KEY)
+
+    def publish_names(self) -> None:
+        local = {name: ["127.0.0.1"] for name in ("localhost", os.uname().nodename)}
+        network.set_hosts(local | {host.name: [host.ip] for host in [*self.hosts, *self.observers, self.standby]})
 
     def start(self) -> None:
         profile = self.profile
@@ -69,7 +74,7 @@ class Deployment:
         settings += [f"backup.keyFile={CONF}/backup.pub"] * profile.encrypted_backup + ["backup.member=1"] * profile.named_writer
         if profile.memory_limits:
             self._limit_memory()
-        for host in [*self.hosts, *self.observers]:
+        for host in [*self.hosts, *self.observers, self.stray]:
             host.tls, host.read_only_config = tls, profile.read_only_config
         for host in self.members:
             shutil.copytree(FILES / "ensemble" / host.name, host.root, dirs_exist_ok=True)

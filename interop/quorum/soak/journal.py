@@ -59,6 +59,10 @@ class Journal:
         self.faults: list[Fault] = []
         self.may_recover: set[str] = set()
         """The hosts that have lost data in this round, or started without any."""
+        self.strays: list[str] = []
+        """What clones and retired hosts have done that only a voter may do."""
+        self.old_quorum: list[str] = []
+        """The same for the lost hosts that have returned after a recovery."""
 
     def note(self, text: str) -> None:
         self._file.write(f"{timestamp(time.time())} {text.strip()}\n")

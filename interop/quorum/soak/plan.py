@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass, replace
 
 MIN_VOTERS, MAX_VOTERS = 3, 5
+TARGETS = ["leader", "writer", "follower"]
 VARIANTS = {
     "kill": [""],
     "stop": [""],
@@ -19,8 +20,9 @@ VARIANTS = {
     "damage": ["log-bit", "log-cut", "log-missing", "snapshot-bit", "epoch"],
     "old-image": [""],
     "add": [""],
-    "remove": [""],
-    "replace": ["running", "dead"],
+    "remove": ["", "returns"],
+    "replace": ["running", "dead", "returns"],
+    "clone": ["new-address", "old-address"],
     "transfer": [""],
     "reload": [""],
     "user": ["password", "password", "remove"],
@@ -36,8 +38,11 @@ EXTRAS = {
 }
 """Each of these joins a round with a probability of `EXTRA_SHARE`, if the deployment allows it."""
 EXTRA_SHARE = 0.3
-JOINS = {"kill", "wipe", "damage", "add", "replace", "observer"}
-OUTAGES = {"kill", "stop", "freeze", "partition", "stall", "fill"}
+RECOVERIES = {"recover": ["alone", "grown"]}
+"""A recovery is a round of its own. The lost hosts return while the survivor is alone, or after it has got a second voter."""
+RECOVERY_SHARE = 0.08
+JOINS = {"kill", "wipe", "damage", "add", "replace", "clone", "observer"}
+OUTAGES = {"kill", "stop", "freeze", "partition", "stall", "fill", "clone"}
 DATA_LOSS = {"wipe", "damage", "old-image"}
 MEMBERSHIP = {"add", "remove", "replace"}
 COMMANDS = {"transfer", "reload", "user", "limit"}
@@ -71,7 +76,7 @@ class Step:
     action: str
     variant: str = ""
     target: str = "follower"
-    """`leader`, `follower` or the backup's `writer`, at the start of the round."""
+    """`leader`, `follower`, the backup's `writer` or the `highest` server ID, at the start of the round."""
     start_s: float = 0
     duration_s: float = 0
     choice: int = 0
@@ -130,9 +135,12 @@ def is_supported(steps: list[Step], profile: Profile, voters: int) -> bool:
     return not (
         sum(step.needs_member for step in steps) > voters
         or not MIN_VOTERS <= voters + count("add") - count("remove") <= MAX_VOTERS
-        or any(count(*group) > 1 for group in [MEMBERSHIP, SWAPS, ["fill"], ["stall:hung"], *([command] for command in COMMANDS)])
+        or any(count(*group) > 1 for group in [MEMBERSHIP, SWAPS, ["fill"], ["stall:hung"], ["clone"], *([command] for command in COMMANDS)])
         # Two disks can hold the only copies of a write.
-        or count(*DATA_LOSS, "replace:dead") > 1
+        or count(*DATA_LOSS, "replace:dead", "replace:returns", "remove:returns") > 1
+        # A partition's rules name addresses, and a copy needs files that do not change.
+        or (count("clone:old-address") and count("partition"))
+        or (count("clone") and count("render"))
         # The protections against storage faults need this release on all voters.
         or (count(*SWAPS) and count(*DATA_LOSS, *MEMBERSHIP, "fill", "stall:hung"))
         or (count("user", "limit:block") and not profile.users)
@@ -158,12 +166,17 @@ def rounds_of(seed: int, has_release: bool) -> Iterator[list[Step]]:
     extras_rng, voters = random.Random(f"extras {seed}"), profile.voters
     actions = [action for action in VARIANTS if has_release or action != "release"]
     while True:
+        if rng.random() < RECOVERY_SHARE:
+            yield [Step("recover", rng.choice(RECOVERIES["recover"]), rng.choice(TARGETS), choice=rng.randrange(1000))]
         steps: list[Step] = []
         size = rng.randint(2, 4)
         while len(steps) < size:
-            action, target = rng.choice(actions), rng.choice(["leader", "writer", "follower"])
+            action, target = rng.choice(actions), rng.choice(TARGETS)
             start_s, duration_s = round(rng.uniform(0, 4), 1), rng.choice([0.5, 2, 4, 4, 6, 8, 16])
             step = Step(action, rng.choice(VARIANTS[action]), target, start_s, duration_s, rng.randrange(1000))
+            # An election connection is kept only if the higher ID opened it, and nobody dials a clone.
+            if action == "clone" and step.choice % 4:
+                step = replace(step, target="highest")
             if is_supported([*steps, step], profile, voters):
                 steps.append(step)
         steps = with_extras(steps, profile, voters, extras_rng)

@@ -13,8 +13,8 @@ from harness.freezer import frozen
 from harness.process import pause_together
 from quorum.repair.faults import flip_bit
 
-from . import backup, health, resources, stops, volume
-from .actions import ALARM_FREE_BYTES
+from . import backup, health, recovery, resources, stops, strays, volume
+from .actions import ALARM_FREE_BYTES, MIN_STRAY_S
 from .deployment import BACKUP, TOKEN
 from .host import CONFIG, HTTP_PORT
 from .invariants import SERVICE_TIMEOUT_S
@@ -95,6 +95,26 @@ def freeze_a_member_after_the_question(soak: Soak) -> None:
     stops.stop(soak.site, soak.ledger, stopped, asked)
     paused.resume()
     stopped.start()
+
+
+def boot_a_clone_that_listens_on_all_addresses(soak: Soak) -> None:
+    site, host = soak.site, soak.site.members[-1]
+    host.kill()
+    site.stray.copy_from(host)
+    with (site.stray.conf / "zoo.cfg").open("a") as file:
+        print("quorumListenOnAllIPs=true", file=file)
+    with strays.booted(site, soak.ledger, [site.stray], soak.journal.strays):
+        within(DEADLINE_S, site.stray.mode)
+        strays.wait_for_exit([site.stray], MIN_STRAY_S)
+    host.start()
+
+
+def hide_the_survivor_from_the_lost_hosts(soak: Soak) -> None:
+    survivor = soak.site.members[0]
+    lost = recovery.lose_quorum(soak.site, soak.workloads, survivor)
+    with survivor.dropping(lost):
+        recovery.boot_lost_hosts(soak.site, soak.ledger, lost)
+    recovery.rebuild(soak.site, len(lost) + 1)
 
 
 def damage_the_backup(soak: Soak) -> None:
@@ -197,6 +217,8 @@ PLANTED: dict[str, tuple[Callable[[Soak], None], str]] = {
     "healthy": (change_one_members_password, "Degraded"),
     "service": (freeze_all_members, "no write succeeded"),
     "may-stop": (freeze_a_member_after_the_question, "zk1 was cleared to stop"),
+    "strays": (boot_a_clone_that_listens_on_all_addresses, "stray served as a voter"),
+    "old-quorum": (hide_the_survivor_from_the_lost_hosts, "won an election"),
     "backup": (damage_the_backup, "zooid backup verify"),
     "restore": (write_past_the_ledger, "in the restore of"),
     "status": (hide_a_frozen_member, "into 'frozen'"),

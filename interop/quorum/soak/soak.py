@@ -70,6 +70,8 @@ class Soak:
         healed = time.time()
         self._check("service", self._service)
         self._check("may-stop", lambda: stops.unsafe_stops(journal))
+        self._check("strays", lambda: journal.strays)
+        self._check("old-quorum", lambda: journal.old_quorum)
         self._check("healthy", self._healthy)
         with self.workloads.paused():
             self._check_data()
@@ -110,7 +112,7 @@ class Soak:
             except Exception as error:
                 self._report("actions", f"{step.name}: {describe(error)}")
 
-        threads = [threading.Thread(target=run, args=(one,), daemon=True) for one in actions.assign(self.site, self.policy, self.ledger, steps)]
+        threads = [threading.Thread(target=run, args=(one,), daemon=True) for one in actions.assign(self.site, self.policy, self.workloads, steps)]
         for thread in threads:
             thread.start()
         for thread in threads:

@@ -3,7 +3,7 @@
 import dataclasses
 import itertools
 
-from .plan import EXTRAS, JOINS, MAX_VOTERS, MIN_VOTERS, VARIANTS, Plan, Profile, profile_of, rounds_of
+from .plan import EXTRAS, JOINS, MAX_VOTERS, MIN_VOTERS, RECOVERIES, VARIANTS, Plan, Profile, profile_of, rounds_of
 
 
 def plan(seed, has_release=True):
@@ -19,7 +19,7 @@ def test_a_seed_and_its_printed_plan_give_the_same_rounds():
 
 
 def test_seeds_reach_every_action():
-    everything = {(action, variant) for action, variants in (VARIANTS | EXTRAS).items() for variant in variants}
+    everything = {(action, variant) for action, variants in (VARIANTS | EXTRAS | RECOVERIES).items() for variant in variants}
     assert names(map(plan, range(20))) == everything
     assert names(plan(seed, has_release=False) for seed in range(20)) == everything - {("release", "")}
 

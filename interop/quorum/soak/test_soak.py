@@ -12,14 +12,14 @@ import pytest
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.process import kill_pid_namespace
 
-from .plan import Plan, Profile, Step
+from .plan import RECOVERIES, Plan, Profile, Step
 from .planted import PLANTED
 from .seeds import Run
 
 pytestmark = pytest.mark.root
 
-SHORT_SEED, SHORT_ROUNDS = 2625, 2
-"""With TLS, required logins and a read-only zoo.cfg, it hangs and damages disks, and replaces the backup's writer."""
+SHORT_SEED, SHORT_ROUNDS = 511848, 2
+"""With TLS, required logins and a read-only zoo.cfg, it hangs and damages disks, replaces a member, and boots a clone."""
 CHEAP = "lost refused data counter transfers fencing watches stream restore status memory descriptors files".split()
 """These faults can share a round, and no check waits for a timeout because of them."""
 
@@ -80,6 +80,15 @@ def test_a_hung_disk_lets_another_member_stop_only_if_a_quorum_remains(folder, v
     run = Run(folder, "--plan", Plan(Profile(voters), [[Step("stall", "hung", duration_s=6)]]).to_json())
     require_pass(run, 1)
     same(json.loads(run.lines("totals: ")[0])["checked_stops"], stops, "stops")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("variant", RECOVERIES["recover"])
+def test_clones_retired_hosts_and_lost_hosts_stay_out(folder, variant):
+    """The second round shows that all checks continue after a recovery."""
+    returns = [Step("clone", "old-address", "highest", duration_s=4), Step("replace", "returns", duration_s=4)]
+    plan = Plan(Profile(tls=True, read_only_config=True), [[Step("recover", variant)], returns])
+    require_pass(Run(folder, "--plan", plan.to_json()), 2)
 
 
 @pytest.mark.full
