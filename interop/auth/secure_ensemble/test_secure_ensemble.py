@@ -5,6 +5,7 @@ import itertools
 import os
 import socket
 import ssl
+import subprocess
 from collections.abc import Callable, Iterator
 from functools import partial
 
@@ -15,12 +16,12 @@ from harness.ensemble import Ensemble
 from harness.expect import eventually, note, same
 from harness.kdc import Kdc
 from harness.plugin import java_mark, zooid_only
-from harness.server import AGAINST_JAVA, KIND, Server
+from harness.server import AGAINST_JAVA, KIND, ZOOID, Server
 from harness.writer import wait_for_writes
 from quorum.ensemble import checks
 
 from .certificates import Authority, read, replace, shown
-from .secured import SASL, TLS, Secured, accept_clients, certificate, key_store, trust_store
+from .secured import PRINCIPAL, SASL, TLS, Secured, accept_clients, certificate, jaas_file, key_store, trust_store
 from .secured import use_password, use_principal, use_stores
 
 numbers = itertools.count()
@@ -270,6 +271,32 @@ def test_members_authenticate_with_kerberos(secured):
 @on("uju-tls-tickets")
 def test_foreign_principal_is_rejected(secured):
     rejected(secured, foreign_principal, "is not a member", "SASL")
+
+
+@zooid_only
+@pytest.mark.parametrize(("index", "service"), [(0, "zkquorum"), (3, "zkquorum"), (3, "hdfs")], ids=["called-back", "answered", "other-service"])
+def test_former_member_with_a_ticket_learns_of_its_removal(folder, kdc, index, service):
+    secured = Secured("zzzz", folder, "tickets", kdc)
+    ensemble, former = secured.ensemble, secured.ensemble.members[index]
+    for member in ensemble.members:
+        member.settings.update({"reconfigEnabled": "true", "skipACL": "yes"})
+    with secured:
+        former.stop()
+        ensemble.members.remove(former)
+        leader = ensemble.wait_ready()
+        subprocess.run([ZOOID, "cli", "--server", leader.connect_string, "reconfig", "-remove", str(former.sid)], check=True)
+        # All members have one host here, so only the principal says that this server is elsewhere.
+        own, shared = f"{service}/elsewhere.example", kdc.jaas("QuorumServer", PRINCIPAL, kdc.keytab(PRINCIPAL))
+        replace(jaas_file(former), shared + kdc.jaas("QuorumLearner", own, kdc.keytab(own)))
+        since = former.log_size()
+        former.start_as_configured()
+        try:
+            is_told = service == "zkquorum"
+            reason = "is not in the ensemble's membership" if is_told else "has no quorum"
+            eventually(lambda: reason in former.log(since), former.log_tail)
+            same(("new membership activated" in former.log(since), former.mode()), (is_told, None))
+        finally:
+            former.kill()
 
 
 def rejected(secured: Secured, fault: Callable[[Secured, Server], None], leader_says: str, it_says: str) -> None:

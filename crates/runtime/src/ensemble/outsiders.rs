@@ -38,7 +38,7 @@ impl MembershipNotice {
 pub(super) async fn inform(net: &PeerNetwork, mut wire: FilteredSocket) -> Option<Sid> {
     let notice = net.entrance.hosts.notice.read().clone()?;
     let exchange = async {
-        let mut input = BytesMut::new();
+        let mut input = BytesMut::from(&wire.take_unread()[..]);
         read_hello(&mut wire, &mut input).await.ok()?;
         let (caller, _) = InitialMessage::read(&input).ok()??;
         // A server with a lower ID reads nothing on a connection that it has opened, and expects a callback.

@@ -125,6 +125,11 @@ impl FilteredSocket {
         self.early.splice(..0, input.iter().copied());
     }
 
+    /// Takes back what [`FilteredSocket::unread`] has pushed.
+    pub(crate) fn take_unread(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.early)
+    }
+
     /// Returns the peer identities that the handshake authenticated.
     pub fn identities(&self) -> Vec<Id<'static>> {
         let filter = self.filter.as_ref();
