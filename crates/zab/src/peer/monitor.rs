@@ -341,11 +341,12 @@ impl Monitor {
     fn check_priority(&mut self, leader: &mut Leader, core: &mut PeerContext) {
         let (now, reach) = (core.elections.detector.timing.now(), core.elections.reach());
         // The other two rules must not move the leadership back.
-        let is_suitable = |it: &Report| {
-            it.standing.serving
-                && it.reach >= reach
-                && it.disk_ms < MIN_SLOW_DISK_MS
-                && !it.backlog_full
+        let is_suitable =
+            |it: &Report| it.standing.serving && it.disk_ms < MIN_SLOW_DISK_MS && !it.backlog_full;
+        // This is no part of the 30 s: the leader may hear a returning member a heartbeat earlier than its followers.
+        let is_connected = |sid| {
+            let report = core.elections.detector.report(sid);
+            report.is_some_and(|it| it.reach >= reach)
         };
         let preferred = leader.preferred_successors(is_suitable, core);
         let since = &mut self.leading.preferred_since;
@@ -353,7 +354,8 @@ impl Monitor {
             .map(|(sid, _)| (*sid, since.get(sid).copied().unwrap_or(now)))
             .collect();
         let remaining_ms = |sid| (since[&sid] + PRIORITY_DELAY_MS).saturating_sub(now);
-        let best = (preferred.into_iter()).find(|(sid, _)| remaining_ms(*sid) <= PRIORITY_GRACE_MS);
+        let best = (preferred.into_iter())
+            .find(|&(sid, _)| remaining_ms(sid) <= PRIORITY_GRACE_MS && is_connected(sid));
         if let Some((successor, conn)) = best
             && remaining_ms(successor) == 0
             && now >= self.next_priority_hand_over

@@ -56,7 +56,9 @@ fn others_elect_a_shorter_history_without_its_endorsement() {
     net.pass(10);
     net.world.crash(1);
     net.until(2_000, |net| is_elected(net, 5));
-    net.until(ONE_ATTEMPT_MS, |net| net.serve_after(&[2, 3, 4, 5], 0));
+    net.until(ONE_ATTEMPT_MS, |net| net.serve_after(&[2, 3, 4], 0));
+    // It finds their leader with its next retransmission.
+    net.until(1_000, |net| net.world.serves(5));
     net.world.check_invariants();
     let state = &net.world.servers[&5].state;
     assert!(state.iter().all(|it| it.zxid != uncommitted));
@@ -81,8 +83,9 @@ fn winner_does_not_leave_the_election_to_empty_servers() {
         (disk.accepted, disk.current) = (0, 0);
     }
     net.world.start_all();
-    assert!(!net.run(30_000, |net| net.world.leader().is_some()));
+    net.until(500, |net| is_elected(net, 3));
+    net.until(ONE_ATTEMPT_MS, |net| !is_elected(net, 3));
     net.firewalled = None;
-    net.settle(30_000);
+    net.settle(300);
     assert_eq!(net.leader(), 3);
 }
