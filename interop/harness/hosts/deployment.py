@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
+import shlex
 import shutil
 import socket
 import ssl
@@ -17,6 +19,7 @@ from harness.expect import DEADLINE_S, eventually, require, same
 from harness.process import Process
 from harness.server import ZOOID, Settings, installed_library, java_command
 
+from .profile import Profile, read_only_prefix
 from .writer import SessionWriter
 
 ROOT = "/dev/shm/host"
@@ -61,16 +64,31 @@ def client_tls(folder: Path) -> ssl.SSLContext:
     return context
 
 
-def srvr(address: tuple[str, int], tls: ssl.SSLContext | None) -> dict[str, str]:
+def srvr(address: tuple[str, int], tls: ssl.SSLContext | None, word: bytes = b"srvr") -> dict[str, str]:
     """The fields of a server's reply to `srvr`. There is no `Mode` if it does not serve."""
     try:
         plain = socket.create_connection(address, timeout=10)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with tls.wrap_socket(plain) if tls else plain as stream:
-            stream.sendall(b"srvr")
+            stream.sendall(word)
             lines = stream.makefile().read().splitlines()
     except OSError:
         return {}
     return {name: value for name, _, value in (line.partition(": ") for line in lines)}
+
+
+def http_srvr(host: str) -> dict[str, Any]:
+    """A server's reply to `/commands/srvr`, or nothing. For polling, it costs a fraction of the word's TLS handshake."""
+    try:
+        with socket.create_connection((host, 8080), timeout=2) as stream:
+            stream.sendall(b"GET /commands/srvr HTTP/1.0\r\n\r\n")
+            return dict(json.loads(stream.makefile("rb").read().partition(b"\r\n\r\n")[2]))
+    except (OSError, ValueError):
+        return {}
+
+
+def reports_outage(host: str) -> bool:
+    return "not currently serving" in str(http_srvr(host).get("error"))
 
 
 class Host(Process):
@@ -79,7 +97,6 @@ class Host(Process):
     def __init__(self, deployment: Deployment, sid: int) -> None:
         self.deployment, self.sid, self.name, self.ip = deployment, sid, f"zk{sid}", network.address(sid)
         super().__init__(str(deployment.folder / self.name))
-        self.address = f"{self.name}:{deployment.port}"
         self.conf, self.data = Path(self.folder, "conf"), Path(self.folder, "data")
         self.conf.mkdir(parents=True)
         self.data.mkdir()
@@ -90,6 +107,10 @@ class Host(Process):
         self.prefix = [*self.network.prefix, "sh", "-c", f'mount --rbind "$0" {ROOT} && cd {ROOT} && exec "$@"', self.folder]
         self.env = deployment.env | {"HOME": ROOT}
 
+    @property
+    def address(self) -> str:
+        return f"{self.name}:{self.deployment.port}"
+
     def start(self, command: str | Sequence[str] | None = None) -> None:
         """Starts the server. A `command`, which may be a line for the shell, counts as an operator's."""
         if command:
@@ -99,7 +120,16 @@ class Host(Process):
             command = ["bash", "-c", command]
         self.deployment.restarts += self.starts > 0
         self.starts += 1
-        self.launch([*self.prefix, *(command or [ZOOID, "serve", "--config", CONFIG])], env=self.env)
+        prefix = [*self.prefix, *self.deployment.profile.server_prefix(CONF)]
+        self.launch([*prefix, *(command or [ZOOID, "serve", "--config", CONFIG])], env=self.env)
+
+    def join(self, command: str) -> None:
+        """Starts the server with the command that `zooid member` has printed, in two steps if it cannot write its own files."""
+        if self.deployment.profile.read_only:
+            self.zooid(*shlex.split(command)[1:], "--no-start")
+            self.start()
+        else:
+            self.start(command)
 
     def start_java(self) -> None:
         self.start([*java_command(installed_library("j"), [], "org.apache.zookeeper.server.quorum.QuorumPeerMain"), CONFIG])
@@ -107,6 +137,10 @@ class Host(Process):
     def zooid(self, *args: object, check: bool = True, input: str | None = None) -> Result:
         """Runs a command on this host, which has no context."""
         return self.deployment.zooid(*args, check=check, input=input, on=self)
+
+    def request(self, *args: object, check: bool = True) -> Result:
+        """Runs a command on the workstation, with the context's credentials and only this host's address."""
+        return self.deployment.zooid(*args, "--context", "ensemble", "--server", self.address, check=check)
 
     def wipe(self) -> None:
         """Replaces the data disk with an empty one."""
@@ -127,13 +161,15 @@ class Host(Process):
 
     def protect_configuration(self) -> None:
         """Makes the configuration directory read-only for all later commands and starts."""
-        self.prefix += ["sh", "-c", f'mount --bind -o ro {CONF} {CONF} && exec "$@"', "sh"]
+        self.prefix += read_only_prefix(CONF)
 
-    def resolve_own_name_to_loopback(self) -> None:
-        """Gives all later commands and starts the /etc/hosts that Debian's installer writes."""
+    def resolve_own_name_to_loopback(self, resolves_peers: bool = True) -> None:
+        """Gives all later commands and starts the /etc/hosts that Debian's installer writes. A later call also affects a running server."""
         hosts = Path(self.folder, "hosts")
-        hosts.write_text(Path("/etc/hosts").read_text().replace(self.ip, "127.0.1.1"))
-        self.prefix += ["sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+        if not hosts.exists():
+            self.prefix += ["sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+        peers = [f"{host.ip} {host.name}\n" for host in self.deployment.hosts.values() if resolves_peers and host is not self]
+        hosts.write_text("".join([f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n", *peers]))
 
     def set_address(self, ip: str) -> None:
         """Moves the host and its name to another address."""
@@ -141,12 +177,17 @@ class Host(Process):
         self.network.set_address(ip)
         self.deployment.publish_names()
 
+    def rename(self, name: str) -> None:
+        """Changes the name that resolves to this host. Its files stay as they are."""
+        self.name = name
+        self.deployment.publish_names()
+
     def mode(self) -> str | None:
         """The role that `srvr` reports, or `None` if the server does not serve."""
         return srvr((self.ip, self.deployment.port), self.deployment.tls()).get("Mode")
 
     def wait_ready(self) -> None:
-        eventually(lambda: self.alive() and self.mode(), lambda: f"{self.name} serves: {self.log_tail()}")
+        eventually(lambda: self.alive() and not reports_outage(self.ip) and self.mode(), lambda: f"{self.name} serves: {self.log_tail()}")
 
     def client(self, **options: Any) -> wire.Session:
         """A raw session on this member."""
@@ -159,8 +200,8 @@ class Deployment:
 
     writer: SessionWriter
 
-    def __init__(self, folder: Path, hosts: int, secure: bool) -> None:
-        self.folder, self.secure, self.port = folder, secure, 2281 if secure else 2181
+    def __init__(self, folder: Path, hosts: int, profile: Profile) -> None:
+        self.folder, self.profile, self.port = folder, profile, profile.ports[0]
         self.dir = folder / "ensemble"
         """The output of `zooid init`."""
         self.commands: list[str] = []
@@ -173,30 +214,44 @@ class Deployment:
         self.hosts = {sid: Host(self, sid) for sid in range(1, hosts + 1)}
         self.publish_names()
 
-    def start(self, count: int, login: tuple[str, str] | None, read_only: bool = False) -> None:
-        """Deploys an ensemble on the first `count` hosts, and starts the writer."""
+    def init(self, name: str, members: Sequence[Host], *options: str) -> None:
+        """Creates an ensemble with this context name, and installs its files on the members."""
+        directories = "--config-dir", CONF, "--data-dir", DATA
+        self.zooid("init", *(host.name for host in members), "--name", name, *directories, *self.profile.init_options, *options)
+        for host in members:
+            shutil.copytree(self.folder / name / host.name, host.folder, dirs_exist_ok=True)
+
+    def install(self, count: int, login: tuple[str, str] | None = None, options: Sequence[str] = ()) -> list[Host]:
+        """Installs the workstation's ensemble on the first `count` hosts, and returns them. `options` go to `zooid init`."""
         members = list(self.hosts.values())[:count]
-        security = ["--tls", "--quorum-sasl"] if self.secure else []
-        self.zooid("init", *(host.name for host in members), "--config-dir", CONF, "--data-dir", DATA, *security)
+        self.init("ensemble", members, *options)
         self.zooid("context", "use", "ensemble")
-        if self.secure:
+        if self.profile.tls:
             self.zooid("tls", "init", "--dir", self.dir / "tls", "--client", "app")
-        for host in members:
-            shutil.copytree(self.dir / host.name, host.folder, dirs_exist_ok=True)
-            if login:
+        if login:
+            self._login = {"sasl_options": {"mechanism": "DIGEST-MD5", "username": login[0], "password": login[1]}}
+            for host in members:
                 host.zooid("passwd", f"{CONF}/users", login[0], input=login[1])
-                self._login = {"sasl_options": {"mechanism": "DIGEST-MD5", "username": login[0], "password": login[1]}}
+        return members
+
+    def start(self, members: Iterable[Host]) -> None:
+        """Starts the installed members and the writer."""
         for host in members:
-            if read_only:
-                host.protect_configuration()
             host.start()
         self.wait_ready()
         self.writer = SessionWriter(self.kazoo(None, **self._login))
 
+    def change_leader(self) -> None:
+        """Transfers the leadership, with acknowledged writes before and after."""
+        self.writer.wait_for_progress()
+        self.zooid("transfer-leader")
+        self.writer.wait_for_progress()
+        self.wait_ready()
+
     def provision(self, spare: Host) -> None:
         """Gives a spare host its certificate and the members' other files, except for the configuration."""
         shutil.copytree(self.hosts[1].conf, spare.conf, dirs_exist_ok=True, ignore=shutil.ignore_patterns("zoo.cfg*"))
-        if self.secure:
+        if self.profile.tls:
             self.zooid("tls", "init", "--dir", self.dir / "tls", "--member", spare.name)
             self.commands.pop()
             shutil.copy(self.dir / f"tls/{spare.name}.pem", spare.conf / "member.pem")
@@ -248,11 +303,11 @@ class Deployment:
 
     def tls(self) -> ssl.SSLContext | None:
         """The TLS settings of the client `app`."""
-        return client_tls(self.dir / "tls") if self.secure else None
+        return client_tls(self.dir / "tls") if self.profile.tls else None
 
     def kazoo(self, hosts: Iterable[Host] | None = None, **options: Any) -> Any:
         """A connected client of these hosts, or of all. It is closed after the test."""
-        if self.secure:
+        if self.profile.tls:
             keys = str(self.dir / "tls/app.pem")
             options = {"use_ssl": True, "ca": str(self.dir / "tls/ca.pem"), "certfile": keys, "keyfile": keys} | options
         return self._cleanup.enter_context(kazoo_client(",".join(host.address for host in hosts or self.hosts.values()), **options))

@@ -17,6 +17,7 @@ from harness.server import INTEROP_OUT, Settings
 
 from . import packaged
 from .deployment import ROOT, Deployment
+from .profile import Profile
 from .reference import ReferenceDeployment
 
 # kazoo looks for its SASL library when it is first imported.
@@ -31,27 +32,38 @@ def bridge() -> None:
     os.mkdir(ROOT)
 
 
+def create_deployment(request: pytest.FixtureRequest, folder: str, hosts: int, profile: Profile) -> Deployment:
+    """Creates the test's one deployment, without an ensemble. If the test starts the writer, its writes are verified afterwards."""
+    deployment = Deployment(Path(folder), hosts, profile)
+
+    def finish() -> None:
+        with contextlib.closing(deployment):
+            if hasattr(deployment, "writer") and not request.node.stash.get(FAILED, False):
+                deployment.verify()
+
+    request.addfinalizer(finish)
+    return deployment
+
+
 @pytest.fixture
-def deploy(request: pytest.FixtureRequest, bridge: None, folder: str) -> Iterator[Callable[..., Deployment]]:
+def deploy(request: pytest.FixtureRequest, bridge: None, folder: str) -> Callable[..., Deployment]:
     """Starts the test's one deployment, and verifies it after the test.
 
     `secure` enables TLS, and SASL between members. `login` is the name and password of the writer's SASL user.
-    `read_only` keeps the first members from writing to their configuration directories."""
-    started: list[Deployment] = []
-    with contextlib.ExitStack() as stack:
+    `read_only` keeps the first members, and the commands on their hosts, from writing to their configuration directories."""
 
-        def start(
-            members: int = 3, spares: int = 0, secure: bool = False, login: tuple[str, str] | None = None, read_only: bool = False
-        ) -> Deployment:
-            deployment = stack.enter_context(contextlib.closing(Deployment(Path(folder), members + spares, secure)))
-            deployment.start(members, login, read_only)
-            started.append(deployment)
-            return deployment
+    def start(
+        members: int = 3, spares: int = 0, secure: bool = False, login: tuple[str, str] | None = None, read_only: bool = False
+    ) -> Deployment:
+        profile = Profile("custom", tls=secure, quorum_sasl=secure, read_only=False)
+        deployment = create_deployment(request, folder, members + spares, profile)
+        hosts = deployment.install(members, login)
+        for host in hosts if read_only else ():
+            host.protect_configuration()
+        deployment.start(hosts)
+        return deployment
 
-        yield start
-        if not request.node.stash.get(FAILED, False):
-            for deployment in started:
-                deployment.verify()
+    return start
 
 
 @pytest.fixture(scope="module")

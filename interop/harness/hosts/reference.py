@@ -13,9 +13,10 @@ from harness.writer import wait_for_writes
 
 from .deployment import client_tls, srvr
 from .packaged import HOSTS, ROOT, Site
+from .profile import REFERENCE
 from .writer import MEMBER_WRITES, MemberWriter
 
-CLIENT_PORT, QUORUM_PORT, ELECTION_PORT, HTTP_PORT = 2281, 2888, 3888, 8080
+CLIENT_PORT, QUORUM_PORT, ELECTION_PORT, HTTP_PORT = REFERENCE.ports
 DISK_MIB = 2048
 LAPTOP = "laptop"
 """A second workstation with the same files. It has no network apart from its tunnels."""

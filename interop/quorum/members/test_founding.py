@@ -23,8 +23,8 @@ def wait_for_refusal(site):
 
 
 def test_a_majority_of_emptied_members_founds_nothing(site):
-    site.deploy()
-    site.run("zooid create /app kept --server zk3")
+    site.deploy("--tls")
+    site.run("zooid create /app kept --context prod --server zk3")
     site.kill(*MEMBERS)
     site.run("rm journal", "zk1")
     start_emptied(site, "zk1", "zk2")
@@ -32,12 +32,12 @@ def test_a_majority_of_emptied_members_founds_nothing(site):
     assert site.shell("zooid lock --wait 5s /lock true").returncode != 0
     site.run("systemctl start zooid", "zk3")
     site.wait_healthy()
-    assert site.run("zooid get /app --server zk1") == "kept\n"
+    assert site.run("zooid get /app --context prod --server zk1") == "kept\n"
 
 
 @pytest.mark.full
 def test_the_file_initialize_lets_a_majority_found(site):
-    site.deploy()
+    site.deploy("--tls")
     site.kill(*MEMBERS)
     start_emptied(site, "zk1", "zk2")
     wait_for_refusal(site)
@@ -48,7 +48,7 @@ def test_the_file_initialize_lets_a_majority_found(site):
 
 @pytest.mark.full
 def test_an_operators_own_setting_keeps_the_meaning_of_java(site):
-    site.deploy()
+    site.deploy("--tls")
     site.kill(*MEMBERS)
     for host in MEMBERS:
         site.run("echo db.autocreate=false >> /etc/zooid/zoo.cfg", host)

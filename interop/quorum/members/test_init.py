@@ -48,6 +48,12 @@ def test_printed_commands_install_a_valid_configuration(zooid, folder, options):
     assert Path(folder, "var/initialize").exists()
 
 
+@pytest.mark.parametrize("options", [[], ["--behind-nat"]], ids=["direct", "behind_nat"])
+def test_only_members_behind_nat_listen_on_all_addresses(zooid, folder, options):
+    zooid("init", "zk1", "zk2", "zk3", *options)
+    assert ("\nquorumListenOnAllIPs=true\n" in Path(folder, "ensemble/zk2/conf/zoo.cfg").read_text()) == bool(options)
+
+
 def test_a_failure_changes_nothing(zooid, folder):
     assert "prefer an odd number" in zooid("init", "zk1", "zk2", "--name", "prod")
     before = contents(folder)

@@ -9,18 +9,20 @@ import pytest
 
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.hosts.deployment import CONFIG, ROOT
+from harness.hosts.profile import PLAIN, REFERENCE, TLS_AND_SASL
 
 pytestmark = pytest.mark.namespaces
 full = pytest.mark.full
 
 
-def variants(sample=None, names=("plain", "secure", "degraded")):
+def variants(sample=None, names=("reference", "sasl", "degraded")):
     return pytest.mark.parametrize("variant", [pytest.param(name, marks=() if name == sample else full) for name in names])
 
 
 def start(deploy, variant, **options):
     """Returns the deployment and a member: the one that is down, or else the leader."""
-    d = deploy(secure=variant == "secure", login=("app", "pw") if variant == "secure" else None, **options)
+    profile = {"plain": PLAIN, "sasl": TLS_AND_SASL}.get(variant, REFERENCE)
+    d = deploy(profile=profile, login=("app", "pw") if variant == "sasl" else None, **options)
     if variant != "degraded":
         return d, d.leader()
     down = d.followers()[0]
@@ -53,17 +55,17 @@ def refused(operator, text, *args):
     require(result.returncode != 0 and text in result.stderr, f"{args} fails with {text!r}: {result}")
 
 
-@variants()
+@variants("plain", names=("reference", "sasl", "degraded", "plain"))
 def test_add(deploy, variant):
     d, _ = start(deploy, variant, spares=1)
     new = d.hosts[4]
     with d.task(commands=2):
         command = invite(d, "add", "zk4")
-        new.start(command)
+        new.join(command)
         wait_for_voters(d, {1, 2, 3, 4})
-    for again in (command, None):
+    for restart in (lambda: new.join(command), new.start):
         new.kill()
-        new.start(again)
+        restart()
         new.wait_ready()
     same((new.conf / "zoo.cfg").stat().st_mode & 0o077, 0, "the permissions of other users")
     refused(new, "expired, used or withdrawn", *command.replace(CONFIG, f"{ROOT}/other.cfg").split()[1:])
@@ -86,18 +88,18 @@ def test_replace_a_disk(deploy, variant):
         command = invite(d, "replace", old.sid)
         old.kill()
         old.wipe()
-        if variant == "secure":
+        if variant == "sasl":
             shutil.rmtree(old.conf)
-        old.start(command)
+        old.join(command)
         d.wait_ready()
     same(membership(d), before, "the membership")
 
 
-@variants()
+@variants(names=("reference", "sasl", "degraded", "plain"))
 def test_replace_a_host(deploy, variant):
     d, old = start(deploy, variant, spares=1)
     with d.task(commands=2):
-        d.hosts[4].start(invite(d, "replace", old.sid, "zk4"))
+        d.hosts[4].join(invite(d, "replace", old.sid, "zk4"))
         wait_for_voters(d, {1, 2, 3, 4} - {old.sid})
     old.kill()
 
@@ -113,7 +115,7 @@ def test_change_an_address(deploy, variant):
         command = invite(d, "replace", old.sid, "zk4", "--keep-data")
         old.conf.replace(new.conf)
         old.data.replace(new.data)
-        new.start(command)
+        new.join(command)
         d.wait_ready()
     require(f"server.{old.sid}=zk4:" in membership(d), membership(d))
     require("recovery is complete" not in new.log(), "the member has kept its data")
@@ -124,15 +126,24 @@ def grow(d, *sids):
     with d.task(commands=4):
         commands = [invite(d, "add", f"zk{sid}") for sid in sids]
         for sid, command in zip(sids, commands):
-            d.hosts[sid].start(command)
+            d.hosts[sid].join(command)
         wait_for_voters(d, set(d.hosts))
 
 
-@variants("secure", names=("plain", "secure"))
+@variants("sasl", names=("reference", "sasl"))
 def test_grow_from_one_to_three(deploy, variant):
     d, first = start(deploy, variant, members=1, spares=2)
     grow(d, 2, 3)
     first.kill()
+
+
+@full
+def test_an_invitation_outlasts_the_join_of_another_member(deploy):
+    d = deploy(members=1, spares=2)
+    commands = {sid: invite(d, "add", f"zk{sid}") for sid in (2, 3)}
+    for sid, command in commands.items():
+        d.hosts[sid].join(command)
+        wait_for_voters(d, set(range(1, sid + 1)))
 
 
 @variants()
@@ -162,26 +173,22 @@ def test_refusals_and_dry_runs_change_nothing(deploy):
     refused(new, "expired, used or withdrawn", *expired)
     same((membership(d), list(new.conf.iterdir())), (before, []))
 
-    refused(up, "WRITE permission", "cli", "reconfig", "-remove", 9)
+    app = "--server", up.address, "--tls-ca", d.dir / "tls/ca.pem", "--cert", d.dir / "tls/app.pem"
+    refused(d, "WRITE permission", "cli", *app, "reconfig", "-remove", 9)
     require("server.9 was not a member" in d.zooid("cli", "reconfig", "-remove", 9).stderr, "a warning")
 
 
 @full
 def test_a_new_disk_gets_what_a_read_only_configuration_lacks(deploy):
     d = deploy(spares=1)
-    for host in d.running():
-        host.stop()
-        host.protect_configuration()
-        host.start()
-        d.wait_ready()
     d.zooid("reload", "--set", "maxClientCnxns=77")
-    d.hosts[4].start(invite(d, "add", "zk4"))
+    d.hosts[4].join(invite(d, "add", "zk4"))
     wait_for_voters(d, {1, 2, 3, 4})
     old = d.hosts[2]
     old.kill()
     old.wipe()
     d.wait_ready()
-    old.start(invite(d, "replace", 2))
+    old.join(invite(d, "replace", 2))
     d.wait_ready()
     for host in d.running():
         require("maxClientCnxns=77" in (host.data / "zooid.overrides.cfg").read_text(), host.name)
@@ -199,14 +206,13 @@ def test_no_disk_is_replaced_without_a_quorum(deploy):
 
 @full
 def test_a_new_member_resumes_after_a_kill(deploy):
-    d = deploy(spares=1, secure=True)
+    d = deploy(spares=1)
     new, command = d.hosts[4], invite(d, "add", "zk4")
     # Without a quorum, the new server learns a membership that omits it, and cannot join.
     for sid in (2, 3):
         d.hosts[sid].kill()
-    new.start(command)
-    eventually(lambda: new.alive() and (new.data / "myid").exists() and "dynamicConfigFile" in (new.conf / "zoo.cfg").read_text(),
-               "the membership is stored")
+    new.join(command)
+    eventually(lambda: new.alive() and any(new.data.glob("zoo.cfg.dynamic.*")), "the membership is stored")
     new.kill()
     new.start()
     for sid in (2, 3):
@@ -219,7 +225,7 @@ def test_a_new_member_resumes_after_a_kill(deploy):
 
 @full
 def test_killed_commands_can_be_repeated(deploy):
-    d = deploy(spares=1, secure=True)
+    d = deploy(spares=1)
     began = time.monotonic()
     d.zooid("member", "add", "zk4", "--dry-run")
     duration = time.monotonic() - began
@@ -228,7 +234,7 @@ def test_killed_commands_can_be_repeated(deploy):
         time.sleep(duration * step / 10)
         child.kill()
         child.wait(DEADLINE_S)
-    d.hosts[4].start(invite(d, "add", "zk4"))
+    d.hosts[4].join(invite(d, "add", "zk4"))
     wait_for_voters(d, {1, 2, 3, 4})
     same(set(states(d)), {1, 2, 3, 4})
 
@@ -246,7 +252,7 @@ def test_concurrent_removals_do_not_undo_each_other(deploy):
 
 @full
 def test_the_local_administrator_adds_an_observer_in_other_directories(deploy):
-    d = deploy(spares=1, secure=True)
+    d = deploy(spares=1)
     leader, new = d.leader(), d.hosts[4]
     command = invite(leader, "add", "zk4", "--observer", "--id", 7, "-c", CONFIG, "--ca-dir", d.dir / "tls")
     new.start(command.replace(CONFIG, "etc/zoo.cfg --data-dir lib"))
@@ -267,10 +273,12 @@ def test_a_reload_withdraws_an_invitation_with_the_previous_settings(deploy):
     reloaded = d.zooid("reload")
     assert "withdraws the invitation of server.4" in reloaded.stdout + reloaded.stderr
     refused(d.hosts[4], "expired, used or withdrawn", *outdated)
-    d.hosts[4].start(invite(d, "add", "zk4"))
+    d.hosts[4].join(invite(d, "add", "zk4"))
     wait_for_voters(d, {1, 2, 3, 4})
     d.wait_ready()
-    assert d.hosts[4].zooid("create", "/anonymous", check=False).returncode == 1
+    app = "--tls-ca", d.dir / "tls/ca.pem", "--cert", d.dir / "tls/app.pem"
+    d.zooid("create", "/authenticated", "--server", d.hosts[4].address, *app, "--sasl", "app", "--password-file", "/dev/stdin", input="pw")
+    assert d.zooid("create", "/anonymous", "--server", d.hosts[4].address, *app, check=False).returncode == 1
 
 
 @full
@@ -278,7 +286,7 @@ def test_the_context_outlives_a_replaced_member(deploy):
     d = deploy(spares=1)
     old = d.followers()[0]
     remaining = {1, 2, 3, 4} - {old.sid}
-    d.hosts[4].start(invite(d, "replace", old.sid, "zk4"))
+    d.hosts[4].join(invite(d, "replace", old.sid, "zk4"))
     wait_for_voters(d, remaining)
     d.zooid("reload", "--set", "maxClientCnxns=50")
     old.stop()
@@ -288,21 +296,22 @@ def test_the_context_outlives_a_replaced_member(deploy):
     d.zooid("rebalance", "--dry-run")
 
 
-def test_a_removed_host_exits_if_its_id_was_reused(deploy):
+@pytest.mark.parametrize("profile", [REFERENCE, pytest.param(PLAIN, marks=full)], ids=str)
+def test_a_removed_host_exits_if_its_id_was_reused(deploy, profile):
     def require_exit(since):
         eventually(lambda: old.ended() or old.mode(), old.log_tail)
         same(old.stop(), 1, "the exit code")
         assert re.search(r"server\.3=zk4:\S+, which is not an address of this host.*do not start it again", old.log(since))
 
-    d = deploy(spares=1)
+    d = deploy(spares=1, profile=profile)
     old, new = d.hosts[3], d.hosts[4]
     old.stop()
     d.wait_ready()
     d.zooid("member", "remove", 3)
-    new.start(invite(d, "add", "zk4", "--id", 3))
+    new.join(invite(d, "add", "zk4", "--id", 3))
     wait_for_voters(d, {1, 2, 3})
 
-    # While the successor is connected, the members refuse the old host, which therefore cannot learn the membership.
+    # Without TLS, the members refuse the old host while its successor is connected, so it cannot learn the membership yet.
     old.start()
     for sid in (1, 2):
         eventually(lambda: old.ended() or "two servers share that server ID" in d.hosts[sid].log(), d.hosts[sid].log_tail)
@@ -319,7 +328,7 @@ def test_a_removed_host_exits_if_its_id_was_reused(deploy):
 
 
 def test_a_reset_founder_does_not_lead_an_empty_tree(deploy):
-    d = deploy(members=1, spares=2, read_only=True)
+    d = deploy(members=1, spares=2)
     founder = d.hosts[1]
     grow(d, 2, 3)
     founder.stop()
@@ -332,13 +341,13 @@ def test_a_reset_founder_does_not_lead_an_empty_tree(deploy):
     same(re.findall(r"server\.\d=(\w+)", report), ["zk1", "zk2", "zk3"], "the members that the reset prints")
 
 
-def test_a_tls_member_rejoins_after_all_its_peers_were_replaced(deploy):
-    d = deploy(spares=2, secure=True)
+def test_a_member_rejoins_after_all_its_peers_were_replaced(deploy):
+    d = deploy(spares=2)
     absent = d.hosts[3]
     absent.stop()
     for old, new, voters in ((1, 4, {2, 3, 4}), (2, 5, {3, 4, 5})):
         d.wait_ready()
-        d.hosts[new].start(invite(d, "replace", old, f"zk{new}"))
+        d.hosts[new].join(invite(d, "replace", old, f"zk{new}"))
         wait_for_voters(d, voters)
         d.hosts[old].stop()
     absent.start()

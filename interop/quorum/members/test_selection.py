@@ -6,6 +6,7 @@ import pytest
 
 from harness.expect import eventually
 from harness.hosts.deployment import CONFIG
+from harness.hosts.profile import TLS_AND_SASL
 
 from .test_members import wait_for_voters
 
@@ -20,9 +21,9 @@ COMMANDS = [
 
 
 def test_commands_follow_a_replaced_member(deploy):
-    d = deploy(spares=1, secure=True)
+    d = deploy(spares=1, profile=TLS_AND_SASL)
     old, host = d.followers()
-    d.hosts[4].start(json.loads(d.zooid("member", "replace", old.sid, "zk4", "--json").stdout)["command"])
+    d.hosts[4].join(json.loads(d.zooid("member", "replace", old.sid, "zk4", "--json").stdout)["command"])
     wait_for_voters(d, {1, 2, 3, 4} - {old.sid})
     old.kill()
     eventually(lambda: d.zooid("status", check=False).returncode == 0, "a healthy ensemble")
@@ -48,7 +49,7 @@ def test_commands_follow_a_replaced_member(deploy):
 
 
 def test_a_members_file_shows_the_access_rules(deploy):
-    d = deploy(secure=True)
+    d = deploy()
     host = d.hosts[1]
     d.zooid("user", "add", "bob", input="secret")
     assert "user_bob" in host.zooid("migrate", "plan", "--to", "java", "-c", CONFIG, check=False).stdout
@@ -58,7 +59,7 @@ def test_a_members_file_shows_the_access_rules(deploy):
 
 
 def test_a_plaintext_port_on_loopback_is_not_used_for_other_hosts(deploy):
-    d = deploy(secure=True)
+    d = deploy()
     host = d.followers()[0]
     host.kill()
     host.configure({"clientPort": 12181, "clientPortAddress": "127.0.0.1"})

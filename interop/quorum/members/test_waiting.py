@@ -1,11 +1,9 @@
 """A waiting member reports its reason, and the advice for each reason ends the wait."""
 
-import contextlib
 import json
 import re
 import shlex
 import shutil
-import socket
 import subprocess
 from pathlib import Path
 
@@ -13,7 +11,8 @@ import pytest
 
 from harness.expect import eventually
 from harness.freezer import frozen
-from harness.hosts.deployment import CONF, CONFIG, DATA, Deployment
+from harness.hosts.deployment import CONFIG, DATA, srvr
+from harness.hosts.profile import PLAIN, REFERENCE, WRITABLE
 from harness.server import REPO
 from harness.volumes import Image
 
@@ -21,6 +20,8 @@ pytestmark = pytest.mark.namespaces(freezes=True)
 
 CASES = {}
 """By reason: a function that causes the wait, and follows the advice."""
+PROFILES = {"ignored_members": WRITABLE}
+"""The reasons whose case needs another profile than the reference."""
 
 
 def case(function):
@@ -29,21 +30,16 @@ def case(function):
 
 
 @pytest.fixture
-def d(bridge, folder):
-    """The files of three members, which have never run, and a spare host."""
-    with contextlib.closing(Deployment(Path(folder), 4, secure=False)) as d:
-        d.zooid("init", "zk1", "zk2", "zk3", "--config-dir", CONF, "--data-dir", DATA)
-        d.members = [d.hosts[sid] for sid in (1, 2, 3)]
-        for host in d.members:
-            shutil.copytree(d.dir / host.name, host.folder, dirs_exist_ok=True)
-        yield d
+def d(request, machines):
+    """The files of three members, which have never run, and a spare host. The parameter is a profile."""
+    d = machines(4, getattr(request, "param", REFERENCE))
+    d.members = d.install(3)
+    return d
 
 
 def reason_of(host):
-    with contextlib.suppress(OSError), socket.create_connection((host.ip, 2181), timeout=10) as stream:
-        stream.sendall(b"srvr zooid\n")
-        report = re.search("^Report: (.*)", stream.makefile().read(), re.MULTILINE)
-        return report and json.loads(report[1]).get("wait", {}).get("reason", {}).get("name")
+    report = srvr((host.ip, host.deployment.port), host.deployment.tls(), b"srvr zooid\n").get("Report", "{}")
+    return json.loads(report).get("wait", {}).get("reason", {}).get("name")
 
 
 def advice(host, reason, text):
@@ -81,14 +77,22 @@ def command(advice, name):
 def serve_with_data(d, *hosts):
     start(*hosts or d.members)
     d.wait_ready()
-    d.zooid("create", "/app", "--server", d.running()[0].name)
+    d.running()[0].request("create", "/app")
     for host in d.running():
-        eventually(lambda: "app" in d.zooid("ls", "/", "--server", host.name).stdout, "the write arrives")
+        eventually(lambda: "app" in host.request("ls", "/").stdout, "the write arrives")
 
 
 def join(d, host, *options):
-    printed = d.hosts[1].zooid("member", "add", host.name, "-c", CONFIG, *options).stdout
+    printed = d.zooid("member", "add", host.name, *options).stdout
     return shlex.split(re.search("zooid (serve .*)", printed)[1])
+
+
+def rejoin(d, host):
+    """Adds a former member, and follows the advice of the join that its data prevents."""
+    words = join(d, host)
+    host.zooid(*command(host.zooid(*words, "--no-start", check=False).stderr, "reset"))
+    host.zooid(*words, "--no-start")
+    host.start()
 
 
 def empty(*hosts):
@@ -113,14 +117,27 @@ def unreachable(d):
 @case
 def loopback(d):
     for host in d.members:
-        host.resolve_own_name_to_loopback()
-        host.configure({"quorumListenOnAllIPs": None})
+        host.configure({f"server.{host.sid}": "127.0.0.1:2888:3888"})
     start(*d.members)
-    steps = [advice(host, "loopback", r"only on 127\.0\.1\.1") for host in d.members]
+    steps = [advice(host, "loopback", r"only on 127\.0\.0\.1") for host in d.members]
     for host, step in zip(d.members, steps):
         host.stop()
-        host.configure(dict([re.search("set `(.*?)`", step)[1].split("=")]))
+        assert step.startswith("name its host in that line")
+        host.configure({f"server.{host.sid}": f"{host.name}:2888:3888"})
         host.start()
+
+
+@case
+def removed(d):
+    former = d.members[2]
+    serve_with_data(d)
+    former.stop()
+    d.wait_ready()
+    d.zooid("member", "remove", former.sid)
+    former.start()
+    assert "`zooid member add HOST`" in advice(former, "removed", "is not in the ensemble's membership")
+    former.stop()
+    rejoin(d, former)
 
 
 @case
@@ -209,10 +226,9 @@ def foreign(d):
     serve_with_data(d)
     first.stop()
     first.start(["zooid", "serve", "--data-dir", DATA])
-    first.wait_ready()
-    d.zooid("create", "/alone", "--server", "zk1")
+    eventually(lambda: first.alive() and d.zooid("create", "/alone", "--server", "zk1:2181", check=False).returncode == 0, first.log_tail)
     first.stop()
-    d.zooid("create", "/together", "--server", "zk2")
+    d.hosts[2].request("create", "/together")
     first.start()
     step = advice(first, "foreign", "belongs to another history")
     first.stop()
@@ -265,7 +281,7 @@ def cannot_follow(d):
     observer = d.hosts[4]
     observer.zooid(*join(d, observer, "--observer"), "--no-start")
     observer.start()
-    eventually(lambda: "zk4:2888:3888:observer" in d.zooid("get", "/zookeeper/config", "--server", "zk3").stdout, "zk4 observes")
+    eventually(lambda: "zk4:2888:3888:observer" in d.hosts[3].request("get", "/zookeeper/config").stdout, "zk4 observes")
     observer.stop()
     # As if the voters had been restored from older files.
     (observer.data / "version-2/acceptedEpoch").write_text("20")
@@ -291,44 +307,36 @@ def test_every_reason_has_a_case():
     assert names - {"unknown"} == set(CASES)
 
 
-@pytest.mark.parametrize("reason", [pytest.param(it, marks=[] if it == "unreachable" else pytest.mark.full) for it in CASES])
+@pytest.mark.parametrize(
+    "reason, d",
+    [pytest.param(it, PROFILES.get(it, REFERENCE), marks=[] if it == "unreachable" else pytest.mark.full) for it in CASES]
+    + [pytest.param("unreachable", PLAIN, marks=pytest.mark.full)],
+    indirect=["d"],
+    ids=str,
+)
 def test_the_advice_ends_the_wait(d, reason):
     CASES[reason](d)
     assert d.running()
     d.wait_ready()
-    d.zooid("create", "/served", "--server", d.running()[0].name)
+    d.running()[0].request("create", "/served")
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("d", [PLAIN], indirect=True, ids=str)
 def test_a_former_holder_of_a_server_id_is_pointed_to_the_logs(d):
+    """With TLS, it learns the membership and exits."""
     first, former, _ = d.members
     serve_with_data(d)
     former.stop()
     first.zooid("member", "remove", "2", "-c", CONFIG)
     d.hosts[4].zooid(*join(d, d.hosts[4], "--id", "2"), "--no-start")
     d.hosts[4].start()
-    eventually(lambda: "zk4:2888:3888:participant" in d.zooid("get", "/zookeeper/config", "--server", "zk3").stdout, "zk4 votes")
+    eventually(lambda: "zk4:2888:3888:participant" in d.hosts[3].request("get", "/zookeeper/config").stdout, "zk4 votes")
     former.start()
     assert "server ID (myid)" in advice(former, "unreachable", r"server\.1 \(its port accepts connections")
     assert "two servers share that server ID" in first.log()
-    report = json.loads(d.zooid("status", "zk1,zk2,zk3,zk4", "--json", check=False).stdout)
+    report = json.loads(d.zooid("status", "zk1,zk2,zk3,zk4", "--context", "ensemble", "--json", check=False).stdout)
     assert "different servers have the server ID 2" in [one["text"] for one in report["warnings"]]
     former.stop()
-    words = join(d, former)
-    former.zooid(*command(former.zooid(*words, "--no-start", check=False).stderr, "reset"))
-    former.zooid(*words, "--no-start")
-    former.start()
+    rejoin(d, former)
     d.wait_ready()
-
-
-@pytest.mark.full
-def test_init_and_join_work_on_hosts_whose_name_is_on_loopback(d):
-    first, spare = d.members[0], d.hosts[4]
-    for host in d.hosts.values():
-        host.resolve_own_name_to_loopback()
-    serve_with_data(d)
-    printed = first.zooid("member", "add", spare.name, "-c", CONFIG).stdout
-    spare.zooid(*shlex.split(re.search("zooid (serve .*)", printed)[1]), "--no-start")
-    assert "quorumListenOnAllIPs=true" in (spare.conf / "zoo.cfg").read_text()
-    spare.start()
-    spare.wait_ready()
