@@ -1,6 +1,7 @@
 """Ensembles with default settings, and the operator's commands and checks that the suite's tests share."""
 
 import json
+import os
 import re
 import shlex
 import subprocess
@@ -10,8 +11,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from harness.ensemble import TICK_MS, Ensemble
 from harness.expect import DEADLINE_S, eventually, require, same
+from harness.hosts.deployment import reports_outage
+from harness.hosts.ensemble import HostedEnsemble, HostedMember
+from harness.hosts.profile import PLAIN, REFERENCE
+from harness.plugin import full
 from harness.server import ZOOID, Server, Settings
 from quorum.ensemble import checks
 
@@ -25,14 +32,19 @@ OBSERVATION_S = 1.5 * TICK_MS / 1000
 fill: Callable[..., None] = checks.fill
 same_trees: Callable[[Ensemble], object] = checks.same_trees
 
+also_plain = pytest.mark.parametrize("deploy", [REFERENCE, full(PLAIN)], indirect=True, ids=str)
+"""Also runs a test without TLS, and with a writable configuration."""
 
-def zooid(*arguments: str | Path, cwd: str | None = None, binary: str = ZOOID) -> subprocess.CompletedProcess[str]:
-    command = [binary, *arguments]
+
+def zooid(*arguments: str | Path, on: Server | None = None, binary: str = ZOOID) -> subprocess.CompletedProcess[str]:
+    """Runs a command on the workstation, or on a member's host beside its zoo.cfg."""
+    command = [*(on.host_prefix if isinstance(on, HostedMember) else ()), binary, *arguments]
+    cwd = os.path.dirname(on.config) if on else None
     return subprocess.run(command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S)
 
 
-def succeed(*arguments: str | Path, cwd: str | None = None, binary: str = ZOOID) -> str:
-    result = zooid(*arguments, cwd=cwd, binary=binary)
+def succeed(*arguments: str | Path, on: Server | None = None, binary: str = ZOOID) -> str:
+    result = zooid(*arguments, on=on, binary=binary)
     require(result.returncode == 0, f"{result.args} exited with {result.returncode}: {result.stdout}{result.stderr}")
     return result.stdout
 
@@ -52,15 +64,19 @@ def count(server: Server, path: str) -> int:
     return int(stat["numChildren"]) if stat else 0
 
 
+def serves(member: Server) -> bool:
+    return "Mode: " in Server.word(member, "srvr")
+
+
 def serves_within(seconds: float, *members: Server) -> bool:
     """Whether one of the members serves, counting from when each has opened its client port or exited."""
     eventually(lambda: all(one.ended() or Server.word(one, "srvr") for one in members), f"{members} start")
     end = time.monotonic() + seconds
     while time.monotonic() < end:
-        if any("Mode: " in Server.word(one, "srvr") for one in members):
+        if any(serves(one) for one in members if not (isinstance(one, HostedMember) and reports_outage(one.host))):
             return True
         time.sleep(0.1)
-    return False
+    return any(map(serves, members))
 
 
 def require_not_serving(*members: Server) -> None:
@@ -72,7 +88,7 @@ def follow(member: Server, arguments: list[str]) -> str:
     """Stops a member if it runs, and runs a command beside its zoo.cfg."""
     if member.process:
         member.stop()
-    return succeed(*arguments, cwd=member.folder)
+    return succeed(*arguments, on=member)
 
 
 def count_in_copy(copy: Path, path: str) -> int:
@@ -92,6 +108,8 @@ def preserved(server: Server) -> list[Path]:
 
 
 class Cluster(Ensemble):
+    """Members on loopback ports without TLS, which may run Apache ZooKeeper or another release."""
+
     def __init__(self, folder: str, kinds: str = "zzz", settings: Settings | None = None, **options: Any) -> None:
         super().__init__(kinds, folder, {**DEFAULTS, **(settings or {})}, **options)
 
@@ -105,10 +123,13 @@ class Cluster(Ensemble):
         for member in sorted(self.running(), key=lambda one: one.mode() == "leader"):
             member.stop()
 
+    def run_status(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        return zooid("status", "--admin-port", "0", *arguments)
+
     def status(self, *members: Server) -> Any:
         """The report of `zooid status`, given the addresses of these members or of all."""
         addresses = ",".join(member.connect_string for member in members or self.members)
-        return json.loads(zooid("status", "--json", "--admin-port", "0", addresses).stdout)
+        return json.loads(self.run_status("--json", addresses).stdout)
 
     def findings(self, *members: Server) -> str:
         report = self.status(*members)
@@ -134,3 +155,16 @@ class Cluster(Ensemble):
         for one in reports:
             same((one["state"], one["repairs"], one.get("lost_after")), ("intact", 0, None), f"server.{one['id']}")
         same([copy for member in self.members for copy in preserved(member)], [], "preserved copies")
+
+
+class HostedCluster(Cluster, HostedEnsemble):
+    """Members with the files of `zooid init`, each on a host of its own."""
+
+    def run_status(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        return self.zooid("status", *arguments, check=False)
+
+    def found(self, *members: Server) -> Server:
+        """Lets empty members found an ensemble without the other voters, and returns the leader."""
+        for member in members:
+            Path(member.data, "initialize").touch()
+        return self.serve(*members)

@@ -6,11 +6,15 @@ import shutil
 import time
 from pathlib import Path
 
+import pytest
+
 from harness.expect import eventually
 from harness.server import Server
 
 from . import faults
-from .cluster import count, fill, require_not_serving, separate_logs, succeed, zooid
+from .cluster import also_plain, count, fill, require_not_serving, separate_logs, succeed, zooid
+
+pytestmark = pytest.mark.namespaces
 
 FUTURE_ZXID = 0x7000_0000 << 32
 """Far above the epoch that the clock suggests, so that only the data directory can tell a later command about it."""
@@ -21,29 +25,30 @@ def test_restore_refuses_the_id_of_another_member(cluster, folder):
     fill(cluster.begin(), "/app", 5)
     cluster.wait_in_sync()
     cluster.stop()
-    succeed("backup", "--backup", backup, "--data-dir", member.data)
+    succeed("backup", "--backup", backup, "--data-dir", member.data, on=member)
     for one in cluster.members:
         one.wipe()
 
     restore = ("restore", "--backup", backup, "-c", member.config)
     before = sorted(Path(member.data).rglob("*"))
-    refusal = zooid(*restore, "--myid", "1")
+    refusal = zooid(*restore, "--myid", "1", on=member)
     assert refusal.returncode == 1 and "belongs to server.2. Omit --myid" in refusal.stderr, refusal
     assert (sorted(Path(member.data).rglob("*")), Path(member.data, "myid").read_text()) == (before, "2\n")
 
-    report = succeed(*restore)
+    report = succeed(*restore, on=member)
     assert all(one.line() in report for one in cluster.members), report
     cluster.serve(member, cluster.members[0], cluster.members[2])
     cluster.require_nodes(app=5)
 
 
+@also_plain
 def test_zxids_rise_across_repairs(cluster, folder):
     """The members take turns, and each restore uses a backup that knows none of the later epochs."""
     backup, (first, second, third) = f"{folder}/backup", cluster.members
     fill(cluster.begin(), "/app", 5)
     zxids = [cluster.wait_in_sync()]
     cluster.stop()
-    succeed("backup", "--backup", backup, "--data-dir", first.data)
+    succeed("backup", "--backup", backup, "--data-dir", first.data, on=first)
 
     def serve(*members):
         cluster.serve(*members)
@@ -54,15 +59,15 @@ def test_zxids_rise_across_repairs(cluster, folder):
 
     def restore(member):
         for one in cluster.members:
-            succeed("reset", "-c", one.config)
-        succeed("restore", "--backup", backup, "-c", member.config)
+            succeed("reset", "-c", one.config, on=one)
+        succeed("restore", "--backup", backup, "-c", member.config, on=member)
 
     restore(first)
     serve(first, second, third)
     # This puts the epoch ahead of the clock.
-    succeed("recover", "-c", second.config, "--lost", "1,3", "--yes")
+    succeed("recover", "-c", second.config, "--lost", "1,3", "--yes", on=second)
     for lost in first, third:
-        succeed("reset", "-c", lost.config)
+        succeed("reset", "-c", lost.config, on=lost)
     serve(second, first, third)
 
     # The third member has been down for a minute, and has missed two elections.
@@ -84,16 +89,16 @@ def test_zxids_rise_across_recoveries_and_a_restore_on_an_empty_disk(cluster, fo
 
     backup, zxids, (first, *others) = f"{folder}/backup", [], cluster.members
     write("/first")
-    succeed("backup", "--backup", backup, "--data-dir", first.data)
+    succeed("backup", "--backup", backup, "--data-dir", first.data, on=first)
     for path in "/second", "/third":
         for member in others:
             member.wipe()
-        succeed("recover", "-c", first.config, "--lost", "2,3", "--yes")
+        succeed("recover", "-c", first.config, "--lost", "2,3", "--yes", on=first)
         write(path)
     for member in cluster.members:
         shutil.rmtree(member.data)
     for member in cluster.members:
-        succeed("restore", "--backup", backup, "-c", member.config, "--myid", str(member.sid))
+        succeed("restore", "--backup", backup, "-c", member.config, "--myid", str(member.sid), on=member)
     write("/fourth")
     assert zxids == sorted(set(zxids)), list(map(hex, zxids))
 
@@ -120,14 +125,16 @@ def test_above_zxid_outlasts_a_reset(folder):
     assert restore_and_write() >> 32 > issued >> 32
 
 
-def test_only_a_reset_makes_empty_members_wait(cluster):
+def test_only_a_reset_makes_empty_members_wait(deploy):
+    # With the value of `zooid init`, all empty members wait.
+    cluster = deploy(settings={"db.autocreate": None})
     two = cluster.members[:2]
     fill(cluster.begin(), "/app", 5)
     cluster.stop()
     # This reset has nothing to preserve.
     two[0].wipe()
     for member in two:
-        succeed("reset", "-c", member.config)
+        succeed("reset", "-c", member.config, on=member)
     cluster.start(*two)
     require_not_serving(*two)
     eventually(lambda: all("founds no ensemble without server.3" in one.log() for one in two), two[0].log_tail)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.expect import eventually
+from harness.hosts.profile import PLAIN
 from harness.plugin import full
 
 from . import faults
@@ -14,6 +15,7 @@ from .cluster import (
     OBSERVATION_S,
     Cluster,
     advice,
+    also_plain,
     count,
     count_in_copy,
     fill,
@@ -26,6 +28,8 @@ from .cluster import (
 )
 from .faults import FAULTS
 from .scenario import EARLY, LATE, with_healthy_peers, with_lagging_peer, write_history, write_late
+
+pytestmark = pytest.mark.namespaces
 
 DETECTABLE = [name for name in FAULTS if name != "old_image"]
 
@@ -64,11 +68,18 @@ def require_no_loss(cluster, fault):
     cluster.require_healthy()
 
 
-@each_fault(DETECTABLE, sample=("wiped", "zeroed_sector"))
+@each_fault(DETECTABLE, sample=("wiped",))
 def test_no_loss_beside_a_lagging_member_after_a_clean_stop(cluster, fault):
     with_lagging_peer(cluster)
     cluster.stop()
     require_no_loss(cluster, fault)
+
+
+@pytest.mark.parametrize("deploy", [PLAIN], indirect=True, ids=str)
+def test_no_loss_without_tls(cluster):
+    with_lagging_peer(cluster)
+    cluster.stop()
+    require_no_loss(cluster, "zeroed_sector")
 
 
 @each_fault(DETECTABLE, sample=("short_log",))
@@ -112,7 +123,7 @@ def test_old_image_without_a_witness_is_reported_when_the_intact_member_returns(
     follow(intact, advice(cluster.findings, "reset"))
     cluster.serve(intact)
     cluster.require_nodes(early=EARLY, new=5)
-    assert preserved(intact)[-1].name in succeed(*advice(cluster.findings, "verify"), cwd=intact.folder)
+    assert preserved(intact)[-1].name in succeed(*advice(cluster.findings, "verify"), on=intact)
     assert count_in_copy(preserved(intact)[-1], "/late") == LATE
 
 
@@ -129,8 +140,8 @@ def test_old_image_is_detected_by_a_witness(cluster):
 
 
 @pytest.mark.full
-def test_member_without_its_log_volume_waits(folder):
-    cluster = Cluster(folder, setup=separate_logs)
+def test_member_without_its_log_volume_waits(deploy, folder):
+    cluster = deploy(setup=separate_logs)
     lagging, victim, intact = with_lagging_peer(cluster)
     cluster.end()
     victim.settings["dataLogDir"].rename(Path(folder, "unmounted"))
@@ -191,10 +202,8 @@ def wait_for_known_loss(cluster):
     eventually(lambda: any("no voter has all committed writes" in one.log() for one in cluster.members), "the error is logged")
 
 
+@also_plain
 def test_advice_accepts_a_loss_on_all_voters(cluster):
-    # `recover` asks the running members for their state. On one host, only their lines can name their client ports.
-    for member in cluster.members:
-        member.client_port_in_line = True
     cut_all_logs(cluster)
     most_complete = cluster.members[0]
     plan = follow(most_complete, advice(cluster.findings, "recover"))
@@ -215,9 +224,9 @@ def test_one_intact_log_ends_a_loss_on_all_voters(cluster):
     cluster.require_healthy()
 
 
-def test_returned_files_end_a_loss_on_all_voters(folder):
+def test_returned_files_end_a_loss_on_all_voters(deploy):
     """The first start sets the logs after the gap aside, and the second must take them back."""
-    cluster = Cluster(folder, settings={"snapCount": EARLY})
+    cluster = deploy(settings={"snapCount": EARLY})
     cluster.begin()
     write_late(cluster)
     cluster.stop()

@@ -8,7 +8,9 @@ from harness.expect import eventually
 from harness.plugin import full
 from harness.server import Server
 
-from .cluster import Cluster, advice, count_in_copy, fill, follow, preserved
+from .cluster import advice, count_in_copy, fill, follow, preserved
+
+pytestmark = pytest.mark.namespaces
 
 ORDERS = ["".join(order) for order in permutations("123")]
 ORIGINS = ("standalone", "one_member")
@@ -45,21 +47,6 @@ def test_growth_keeps_the_data(cluster, origin, order, pace):
 
 
 @pytest.mark.full
-@pytest.mark.java
-@pytest.mark.parametrize("origin", ORIGINS)
-def test_growth_from_a_java_server_keeps_the_data(cluster, origin):
-    old = cluster.members[0]
-    old.kind = "j"
-    run_alone(old, origin)
-    old.kind = "z"
-    grow(cluster, "321", "together")
-    if origin == "one_member":
-        # Java leaves no record of the voters, so the new members look wiped, and warn of a loss until they restart.
-        cluster.restart_all()
-    cluster.require_healthy()
-
-
-@pytest.mark.full
 @pytest.mark.parametrize("origin", ORIGINS)
 def test_old_server_stays_out_if_the_new_members_have_taken_writes(cluster, origin):
     old, *new = cluster.members
@@ -78,13 +65,13 @@ def test_old_server_stays_out_if_the_new_members_have_taken_writes(cluster, orig
 
 
 @pytest.mark.full
-def test_snapshot_of_the_empty_members_does_not_outrank_the_data(folder):
-    cluster = Cluster(folder, admin=True)
+def test_snapshot_of_the_empty_members_does_not_outrank_the_data(deploy):
+    cluster = deploy()
     old, *new = cluster.members
     run_alone(old, "standalone")
     cluster.serve(*new)
     for member in new:
-        assert member.request("GET", "/commands/snapshot", Authorization="digest admin:secret").status == 200
+        assert member.request("GET", "/commands/snapshot", Authorization=cluster.authorization).status == 200
     cluster.stop()
     grow(cluster, "321", "in_turn")
     cluster.restart_all()

@@ -7,15 +7,16 @@ from pathlib import Path
 import pytest
 
 from harness.expect import eventually
+from harness.hosts.profile import WRITABLE
 from harness.server import Server
 
 from . import faults
-from .cluster import Cluster, count, fill, separate_logs, succeed
+from .cluster import also_plain, count, fill, separate_logs, succeed
 
-RECONFIG = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
+pytestmark = pytest.mark.namespaces
 
 
-def test_an_edit_of_the_dynamic_file_can_be_undone(folder):
+def test_an_edit_of_the_dynamic_file_can_be_undone(deploy):
     def restart_with(role):
         cluster.stop()
         for member in cluster.members:
@@ -24,7 +25,7 @@ def test_an_edit_of_the_dynamic_file_can_be_undone(folder):
             member.start_as_configured()
         return cluster.members[2].wait_ready().mode()
 
-    cluster = Cluster(folder, settings=RECONFIG)
+    cluster = deploy(profile=WRITABLE)
     fill(cluster.begin(), "/app", 5)
     assert restart_with("observer") == "observer"
     assert restart_with("participant") in ("follower", "leader")
@@ -83,22 +84,21 @@ def test_logs_can_move_into_the_directories_of_a_new_server(folder, was_probed):
         assert count(new, "/app") == 5
 
 
-def test_a_removal_takes_effect_after_a_wipe_of_all_members(folder):
-    cluster = Cluster(folder, "zzzz", RECONFIG)
-    for member in cluster.members:
-        member.client_port_in_line = True
+@also_plain
+def test_a_removal_takes_effect_after_a_wipe_of_all_members(deploy):
+    cluster = deploy("zzzz")
     cluster.begin()
     # The membership gets its version in a later epoch than the first.
     for _ in range(2):
         cluster.stop()
         cluster.serve()
     first, _, third, fourth = cluster.members
-    succeed("member", "remove", "4", "-c", first.config)
+    cluster.zooid("member", "remove", "4")
     fourth.stop()
     cluster.stop()
     for member in cluster.members:
         shutil.rmtree(faults.directory(member))
     cluster.serve(*cluster.members[:3])
-    succeed("member", "remove", "3", "-c", first.config)
+    succeed("member", "remove", "3", "-c", first.config, on=first)
     third.stop()
     cluster.wait_for_finding("a single failure loses the quorum", first)

@@ -11,7 +11,9 @@ from harness.plugin import full
 from harness.server import ZOOID, Server
 
 from . import faults
-from .cluster import Cluster, advice, count, count_in_copy, fill, follow, preserved, require_not_serving, separate_logs, succeed, zooid
+from .cluster import advice, also_plain, count, count_in_copy, fill, follow, preserved, require_not_serving, separate_logs, succeed, zooid
+
+pytestmark = pytest.mark.namespaces
 
 
 def rebuild_without(cluster, old, restarts):
@@ -24,20 +26,20 @@ def rebuild_without(cluster, old, restarts):
     others = [member for member in cluster.members if member is not old]
     for member in others:
         member.wipe()
-    fill(cluster.serve(*others), "/new", 200)
+    fill(cluster.found(*others), "/new", 200)
     return others
 
 
 @pytest.mark.parametrize("restarts, source", [(0, "log"), full(2, "status")], ids=["same_epoch", "later_epoch"])
-def test_old_volume_stays_out_until_it_is_reset(folder, restarts, source):
-    cluster = Cluster(folder, admin=True)
+def test_old_volume_stays_out_until_it_is_reset(deploy, restarts, source):
+    cluster = deploy()
     old = cluster.members[2]
     others = rebuild_without(cluster, old, restarts)
     cluster.start(old)
     for member in cluster.members:
         cluster.wait_for_finding(r"server\.3.*is foreign", member)
     assert old.request("GET", "/readyz").status == 503
-    assert zooid("status", "--admin-port", "0", cluster.connect_string, "--may-stop", "2").returncode == 1
+    assert cluster.run_status("--may-stop", "2").returncode == 1
 
     # It does not win an election either.
     others[1].stop()
@@ -55,8 +57,8 @@ def test_old_volume_stays_out_until_it_is_reset(folder, restarts, source):
 
 @pytest.mark.full
 @pytest.mark.parametrize("writer", ["command", "server"])
-def test_restored_ensemble_recognises_an_older_foreign_volume(folder, writer):
-    cluster, backup = Cluster(folder), f"{folder}/backup"
+def test_restored_ensemble_recognises_an_older_foreign_volume(deploy, folder, writer):
+    cluster, backup = deploy(), f"{folder}/backup"
     old = cluster.members[2]
     first, second = rebuild_without(cluster, old, restarts=0)
     if writer == "server":
@@ -67,11 +69,11 @@ def test_restored_ensemble_recognises_an_older_foreign_volume(folder, writer):
         eventually(lambda: zooid("backup", "verify", "--backup", backup).returncode == 0, first.log_tail)
         del first.settings["backup.place"]
     else:
-        succeed("backup", "--backup", backup, "--data-dir", first.data)
+        succeed("backup", "--backup", backup, "--data-dir", first.data, on=first)
     cluster.stop()
     for member in (first, second):
         member.wipe()
-        succeed("restore", "--backup", backup, "-c", member.config)
+        succeed("restore", "--backup", backup, "-c", member.config, on=member)
     cluster.serve(first, second)
     cluster.start(old)
     cluster.wait_for_finding(r"server\.3.*is foreign")
@@ -123,6 +125,7 @@ def test_three_standalone_servers_are_not_merged(cluster):
     cluster.require_nodes(own1=5, own2=0, own3=0)
 
 
+@also_plain
 def test_two_detours_from_the_same_zxid_are_not_merged(cluster):
     first, second, _ = cluster.members
     fill(cluster.begin(), "/early", 5)

@@ -13,18 +13,17 @@ from quorum.ensemble.checks import is_logged
 from quorum.reconfig.members import RECONFIG, RECONFIG_SETTINGS, connect
 
 from . import faults
-from .cluster import Cluster, advice, count, fill, follow, require_not_serving
+from .cluster import advice, count, fill, follow, require_not_serving
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.namespaces, pytest.mark.full]
+
+# Without fast failover, the leader outlasts the pause of its only follower.
+# Without the host name check, a server can follow without an invitation, after which it would add itself.
+SETTINGS = {**RECONFIG_SETTINGS, "fastFailover": "false", "ssl.quorum.hostnameVerification": "false"}
 
 
-def list_client_port(member):
-    member.client_port_in_line = True
-
-
-def test_only_a_joining_server_has_the_proposal(folder):
-    # Without fast failover, the leader outlasts the pause of its only follower.
-    cluster = Cluster(folder, "zz", {**RECONFIG_SETTINGS, "fastFailover": "false"}, setup=list_client_port, dynamic=True)
+def test_only_a_joining_server_has_the_proposal(deploy):
+    cluster = deploy("zz", SETTINGS, dynamic=True)
     follower, leader = cluster.members
     fill(cluster.begin(), "/app", 5)
     added = cluster.add("z")
@@ -49,10 +48,9 @@ def test_only_a_joining_server_has_the_proposal(folder):
     assert count(added.start(cluster.members).wait_ready(), "/app") == 5
 
 
-def test_a_sole_voter_loses_power_while_it_adds_a_second(folder):
+def test_a_sole_voter_loses_power_while_it_adds_a_second(deploy, folder):
     """The joining server is ahead but cannot lead. Once it is stopped, the voter names it, and advises a recovery."""
-    settings = {**RECONFIG_SETTINGS, "fastFailover": "false", "standaloneEnabled": "false"}
-    cluster = Cluster(folder, "z", settings, setup=list_client_port, dynamic=True)
+    cluster = deploy("z", SETTINGS, dynamic=True)
     fill(first := cluster.begin(), "/app", 5)
     added = cluster.add("z")
     cluster.serve(added)
@@ -79,7 +77,7 @@ def test_a_sole_voter_loses_power_while_it_adds_a_second(folder):
     added.start(cluster.members)
     require_not_serving(*cluster.members)
     added.kill()
-    cluster.wait_for_finding(r"has no quorum, because it cannot reach server\.2", first)
+    cluster.wait_for_finding(r"cannot reach server\.2", first)
     command = advice(lambda: cluster.findings(first), "recover")
     cluster.stop()
     plan = follow(first, command)

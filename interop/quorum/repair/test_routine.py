@@ -5,22 +5,46 @@ from pathlib import Path
 
 import pytest
 
+from harness import wire
 from harness.expect import eventually
 from harness.plugin import full
+from harness.server import SESSION_MS
 from quorum.ensemble.checks import CounterWriter
-from quorum.observers.test_oracle_quorum import add_oracle, set_oracle, write
+from quorum.observers.test_oracle_quorum import set_oracle, write
 
 from . import faults
-from .cluster import Cluster, fill, separate_logs
+from .cluster import also_plain, fill, separate_logs
 from .scenario import EARLY, LATE, with_healthy_peers, write_history, write_late
+
+pytestmark = pytest.mark.namespaces
+
+NODE_EXISTS = -110
+
+
+class HostedCounterWriter(CounterWriter):
+    """Connects to the members' hosts."""
+
+    def _connect(self):
+        self.number += 1
+        member = self.ensemble.members[self.number % len(self.ensemble.members)]
+        client = member.open_session(SESSION_MS, session=self.session, timeout_s=8)
+        assert self.session[0] in (0, client.id), "the session is lost"
+        self.session = client.id, client.password
+        client.send(wire.CREATE, wire.create(self.path))
+        assert client.receive().code in (0, NODE_EXISTS)
+        client.sync()
+        found = int(client.read(self.path)[0] or b"0")
+        assert self.value <= found <= self.sent, "an acknowledged write is lost"
+        self.value = self.sent = found
+        return client
 
 
 @pytest.mark.parametrize("setting", ["defaults", *map(full, ("forceSync=no", "digest.enabled=false", "fastFailover=false"))])
-def test_crashes_under_load(folder, seed, rounds, sampled, setting):
+def test_crashes_under_load(deploy, seed, rounds, sampled, setting):
     chance = random.Random(seed)
-    cluster = Cluster(folder, settings={} if setting == "defaults" else dict([setting.split("=")]))
+    cluster = deploy(settings={} if setting == "defaults" else dict([setting.split("=")]))
     cluster.begin()
-    with CounterWriter(cluster, 0, "/writer", pace_s=0.005) as writer:
+    with HostedCounterWriter(cluster, 0, "/writer", pace_s=0.005) as writer:
         for _ in range(rounds or (3 if sampled else 10)):
             writer.wait_for(chance.randint(1, 60))
             victims = chance.sample(cluster.members, chance.randint(1, 3))
@@ -33,13 +57,13 @@ def test_crashes_under_load(folder, seed, rounds, sampled, setting):
 
 @pytest.mark.full
 @pytest.mark.parametrize("setup", [None, separate_logs])
-def test_emptying_all_members_starts_afresh(folder, setup):
-    cluster = Cluster(folder, setup=setup)
+def test_emptying_all_members_starts_afresh(deploy, folder, setup):
+    cluster = deploy(setup=setup)
     fill(cluster.begin(), "/old", 5)
     cluster.stop()
     for file in Path(folder).glob("*/*/version-2/[!.]*"):
         file.unlink()
-    cluster.begin()
+    cluster.serve()
     cluster.require_nodes(old=0)
     cluster.require_no_alarm()
 
@@ -63,10 +87,10 @@ def test_member_is_seeded_from_a_copy_of_another(cluster, source):
 
 @pytest.mark.full
 @pytest.mark.parametrize("seeded", ["one", "all"])
-def test_members_are_seeded_from_one_snapshot(folder, seeded):
-    cluster = Cluster(folder, admin=True)
+def test_members_are_seeded_from_one_snapshot(deploy, seeded):
+    cluster = deploy()
     fill(cluster.begin(), "/early", EARLY)
-    snapshot = cluster.leader().request("GET", "/commands/snapshot", Authorization="digest admin:secret")
+    snapshot = cluster.leader().request("GET", "/commands/snapshot", Authorization=cluster.authorization)
     assert snapshot.status == 200
     write_late(cluster)
     members = cluster.members[: 1 if seeded == "one" else 3]
@@ -112,6 +136,7 @@ def test_cleanup_job_removes_old_files(cluster):
     cluster.require_no_alarm()
 
 
+@also_plain
 def test_rolling_restart_on_ephemeral_disks(cluster):
     fill(cluster.begin(), "/early", EARLY)
     for member in reversed(cluster.members):
@@ -132,8 +157,8 @@ def test_standalone_start_without_a_client(cluster):
 
 
 @pytest.mark.full
-def test_observer_without_a_log(folder):
-    cluster = Cluster(folder, "zzz+z", {"syncEnabled": "false"})
+def test_observer_without_a_log(deploy):
+    cluster = deploy("zzz+z", {"syncEnabled": "false"})
     cluster.begin()
     (observer,) = cluster.observers
     for stop in (observer.stop, observer.kill):
@@ -145,8 +170,8 @@ def test_observer_without_a_log(folder):
 
 
 @pytest.mark.full
-def test_power_loss_without_fsync(folder):
-    cluster = Cluster(folder, settings={"forceSync": "no"})
+def test_power_loss_without_fsync(deploy):
+    cluster = deploy(settings={"forceSync": "no"})
     cluster.begin()
     write_late(cluster)
     # The record is written in the meantime, and may reach the disk before the log.
@@ -161,8 +186,12 @@ def test_power_loss_without_fsync(folder):
 
 
 @pytest.mark.full
-def test_two_voters_with_an_oracle(folder):
-    cluster = Cluster(folder, "zz", setup=add_oracle)
+def test_two_voters_with_an_oracle(deploy):
+    def add_oracle(member):
+        member.settings["oraclePath"] = f"{member.folder}/oracle"
+        set_oracle(member, 0)
+
+    cluster = deploy("zz", setup=add_oracle)
     fill(cluster.begin(), "/app", 0)
     for survivor, failed in (cluster.members, reversed(cluster.members)):
         set_oracle(survivor, 1)

@@ -41,7 +41,7 @@ def test_damaged_log_is_truncated_only_on_request(folder, fault):
     write_and_stop(server)
     FAULTS[fault].apply(server)
     message = refusal(server)
-    assert zooid(*advice(lambda: message, "verify"), cwd=folder).returncode == 1
+    assert zooid(*advice(lambda: message, "verify"), on=server).returncode == 1
     follow(server, advice(lambda: message, "truncate"))
     with server:
         assert count(server, "/app") < 300

@@ -18,8 +18,14 @@ from quorum.reconfig.members import RECONFIG_SETTINGS, connect, read_config, rec
 
 from . import faults
 from .cluster import Cluster, count, fill, require_not_serving, succeed
+from .test_growth import ORIGINS, grow, run_alone
 
 pytestmark = pytest.mark.full
+
+
+@pytest.fixture
+def cluster(folder):
+    return Cluster(folder)
 
 
 def released_binary():
@@ -141,6 +147,20 @@ def test_changed_members_outlast_an_upgrade_and_a_rollback(folder, older):
             reconfig(connect(cluster.wait_ready()), leaving=str(removed.sid))
         assert [read_config(member)[0].count(b"server.") for member in others] == [3, 3, 3]
     cluster.require_nodes(app=5)
+
+
+@pytest.mark.java
+@pytest.mark.parametrize("origin", ORIGINS)
+def test_growth_from_a_java_server_keeps_the_data(cluster, origin):
+    old = cluster.members[0]
+    old.kind = "j"
+    run_alone(old, origin)
+    old.kind = "z"
+    grow(cluster, "321", "together")
+    if origin == "one_member":
+        # Java leaves no record of the voters, so the new members look wiped, and warn of a loss until they restart.
+        cluster.restart_all()
+    cluster.require_healthy()
 
 
 @pytest.mark.java
