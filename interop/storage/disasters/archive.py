@@ -52,13 +52,12 @@ class Archive:
         return {"backup.place": self.place, "backup.intervalInSeconds": "1",
                 "backup.member": "1" if self.writer == "pinned" else "any"}
 
-    def run(self, *words: str, code: int | None = 0, clock_offset_s: int = 0) -> subprocess.CompletedProcess[str]:
-        return zooid(*words, "--backup", self.place, code=code, clock_offset_s=clock_offset_s)
+    def run(self, *words: str, **options: Any) -> subprocess.CompletedProcess[str]:
+        return zooid(*words, "--backup", self.place, **options)
 
     def back_up(self, site: Site, *words: str) -> dict[str, Any]:
         member = site.members[0]
-        done = self.run("backup", f"127.0.0.1:{member.port}", "--data-dir", member.data, "--json", *words,
-                        clock_offset_s=site.clock_offset_s)
+        done = self.run("backup", "-c", member.config, "--json", *words, clock_offset_s=site.clock_offset_s, on=member)
         result: dict[str, Any] = json.loads(done.stdout)
         return result
 

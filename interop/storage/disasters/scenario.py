@@ -11,6 +11,7 @@ from typing import Any
 
 from harness import wire
 from harness.expect import eventually, require, same
+from harness.hosts.profile import Profile
 
 from .archive import Archive, Point
 from .model import LOCK, State, Workload, release_lock, require_tree
@@ -23,8 +24,8 @@ HOUR_S, DAY_S = 3600, 86_400
 class Scenario:
     """A primary and a standby site, a link between them and one backup location."""
 
-    def __init__(self, folder: str, seed: int, writer: str) -> None:
-        self.folder, self.random = folder, random.Random(seed)
+    def __init__(self, folder: str, seed: int, writer: str, profile: Profile) -> None:
+        self.folder, self.profile, self.random = folder, profile, random.Random(seed)
         self.archive, self.workload = Archive(folder, writer), Workload(seed)
         self.sites: list[Site] = []
         self.primary, self.standby = self.new_site("a"), self.new_site("b")
@@ -35,7 +36,7 @@ class Scenario:
         """The primary's restore points since the current link was started."""
 
     def new_site(self, name: str) -> Site:
-        self.sites.append(Site(os.path.join(self.folder, name), self.archive.settings()))
+        self.sites.append(Site(os.path.join(self.folder, name), self.archive.settings(), self.profile))
         return self.sites[-1]
 
     @property
@@ -43,16 +44,15 @@ class Scenario:
         return self.links[-1]
 
     def start_link(self, words: list[str] | None = None) -> None:
-        words = words or ["link", "run", "--name", f"standby{next(self.serial)}", "--from", self.primary.http,
-                          "--to", self.standby.clients, "--map", "/app"]
+        words = words or ["link", "run", "--name", f"standby{next(self.serial)}", "--from-context", self.primary.name,
+                          "--context", self.standby.name, "--map", "/app"]
         # The operator of a scenario wants the standby to follow each restore and recovery of the primary.
         self.links.append(Link(os.path.join(self.folder, "link"), [*words, "--allow-deletes", "1000000"]))
         self.rollback_points = []
 
     def begin(self) -> None:
-        self.primary.ensemble.start()
-        self.standby.boot()
-        self.primary.boot()
+        self.primary.ensemble.begin()
+        self.standby.ensemble.begin()
         self.write()
         self.start_link()
         self.check()
@@ -80,7 +80,7 @@ class Scenario:
             return bool(self.link.alive() and client.exists("/app") and client.get("/app") == self.state.tree["/app"])
 
         def is_healthy() -> bool:
-            status = zooid("link", "status", self.link.name, "--to", self.standby.clients, "--json", code=None)
+            status = zooid("link", "status", self.link.name, "--context", self.standby.name, "--json", code=None)
             return self.link.alive() and status.returncode == 0 and '"state":"runs"' in status.stdout
         with self.standby.session() as client:
             eventually(lambda: has_arrived(client) and is_healthy(), lambda: f"the link runs: {self.link.log_tail()}")
@@ -111,7 +111,7 @@ class Scenario:
         self.primary.ensemble.end()
         for member in self.primary.members:
             shutil.rmtree(member.data)
-            self.archive.run("restore", *point.options, "-c", member.config, "--myid", str(member.sid))
+            self.archive.run("restore", *point.options, "-c", member.config, "--myid", str(member.sid), on=member)
         self.roll_back(point.state)
 
     def wipe(self) -> State:
@@ -126,7 +126,7 @@ class Scenario:
             eventually(lambda: self.link.ended() or not client.exists(LOCK), "the link notices the empty source")
         require_tree(self.standby, self.state)
         self.link.kill()
-        zooid("link", "status", self.link.name, "--to", self.standby.clients, code=1)
+        zooid("link", "status", self.link.name, "--context", self.standby.name, code=1)
         self.archive.record(self.primary, empty)
         self.archive.check_latest(self.rollback_points[-1], self.standby_stamp)
         return empty
@@ -168,16 +168,16 @@ class Scenario:
             eventually(lambda: all(has_counter(client, *counter) for counter in counters), "the link raises the counters")
         empty = self.wipe()
         require("zooid link promote" in self.link.log_tail(), self.link.log_tail())
-        zooid("link", "promote", "--name", self.link.name, "--to", self.standby.clients)
+        zooid("link", "promote", "--name", self.link.name, "--context", self.standby.name)
         self.state.holder, self.state.stamp = None, empty.stamp
         del self.workload.tokens[self.primary.name]
         self.swap_sites()
         self.start_link()
 
     def clone(self) -> None:
-        """The primary's disks and configuration are copied to staging. Both start together and accept writes."""
+        """The primary's disks are copied to staging, which has its own hosts and configuration. Both start together and accept writes."""
         self.primary.ensemble.end()
-        staging, state = self.new_site(f"staging{next(self.serial)}"), self.state.copy()
+        staging, state = self.new_site(f"staging{next(self.serial)}-"), self.state.copy()
         for original, copy in zip(self.primary.members, staging.members, strict=True):
             shutil.copytree(original.data, copy.data, dirs_exist_ok=True)
         both = [(self.primary, self.state), (staging, state)]
@@ -205,7 +205,7 @@ class Scenario:
         with self.primary.session() as client:
             for path in sorted(self.state.tree, reverse=True)[:-1]:
                 self.workload.delete(client, remaining, path)
-        self.archive.run("restore", *self.rollback_points[-1].options, "--into", self.primary.clients, "--path", "/app")
+        self.archive.run("restore", *self.rollback_points[-1].options, "--context", self.primary.name, "--path", "/app")
 
     def recover(self) -> None:
         """Two members are lost for good, with writes that the third has not seen."""
@@ -223,8 +223,8 @@ class Scenario:
         self.check_standby()
         self.renew_consent()
         site.ensemble.end()
-        (advice,) = re.findall(r"^ +zooid (recover .*--yes)$", zooid("recover", "-c", survivor.config).stdout, re.M)
-        zooid(*shlex.split(advice))
+        (advice,) = re.findall(r"^ +zooid (recover .*--yes)$", zooid("recover", "-c", survivor.config, on=survivor).stdout, re.M)
+        zooid(*shlex.split(advice), on=survivor)
         for member in lost:
             replace_disk(member)
             shutil.copytree(os.path.join(survivor.data, "version-2"), os.path.join(member.data, "version-2"))
@@ -283,8 +283,7 @@ class Scenario:
         """A planned switchover right after writes, followed by the reverse link that it prints."""
         self.write()
         release_lock(self.primary, self.state)
-        done = zooid("link", "switch", "--name", self.link.name, "--from", self.primary.http, "--from-clients",
-                     self.primary.clients, "--to", self.standby.clients, "--to-http", self.standby.http)
+        done = zooid("link", "switch", "--name", self.link.name, "--from-context", self.primary.name, "--context", self.standby.name)
         with self.primary.session() as client:
             client.send(wire.SET, wire.set_data("/app", b"late"))
             same(client.receive().code, NOT_READ_ONLY, "the result of a write to the old primary")

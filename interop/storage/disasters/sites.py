@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from harness.ensemble import Ensemble
 from harness.expect import DEADLINE_S, require
+from harness.hosts.ensemble import HostedEnsemble, HostedMember
+from harness.hosts.profile import Profile
 from harness.process import Process
 from harness.server import INTEROP_OUT, ZOOID, Server
 
@@ -24,9 +25,10 @@ def environment(clock_offset_s: int) -> dict[str, str]:
     return {**os.environ, **shifted}
 
 
-def zooid(*words: str, code: int | None = 0, clock_offset_s: int = 0) -> subprocess.CompletedProcess[str]:
-    """Runs a command, which must exit with `code` unless that is None."""
-    done = subprocess.run([ZOOID, *words], env=environment(clock_offset_s), stdin=subprocess.DEVNULL,
+def zooid(*words: str, code: int | None = 0, clock_offset_s: int = 0, on: Server | None = None) -> subprocess.CompletedProcess[str]:
+    """Runs a command on the workstation or on a member's host. It must exit with `code` unless that is None."""
+    prefix = on.host_prefix if isinstance(on, HostedMember) else []
+    done = subprocess.run([*prefix, ZOOID, *words], env=environment(clock_offset_s), stdin=subprocess.DEVNULL,
                           capture_output=True, text=True, check=False, timeout=DEADLINE_S)
     require(code in (None, done.returncode), f"zooid {' '.join(words)} exits with {done.returncode}: {done.stdout}{done.stderr}")
     return done
@@ -66,14 +68,14 @@ def read_tree(client: Any) -> Tree:
 
 
 class Site:
-    """An ensemble of three whose wall clock can be wrong."""
+    """An ensemble of three whose wall clock can be wrong. It has its own hosts, CA and administrator, and a context of its name."""
 
-    def __init__(self, folder: str, settings: dict[str, str]) -> None:
+    def __init__(self, folder: str, settings: dict[str, str], profile: Profile) -> None:
+        self.name = os.path.basename(folder)
         # Processes are killed, not the machine, so the log needs no fsync.
-        self.ensemble = Ensemble("zzz", folder, {"forceSync": "no", "snapCount": 30, **settings}, admin=True)
-        self.name, self.members = os.path.basename(folder), self.ensemble.members
-        self.clients = self.ensemble.connect_string
-        self.http = ",".join(f"{member.host}:{member.admin_port}" for member in self.members)
+        settings = {"forceSync": "no", "snapCount": "30", **settings}
+        self.ensemble = HostedEnsemble("zzz", folder, settings, profile=profile, name=self.name)
+        self.members = self.ensemble.members
         self.clock_offset_s = 0
 
     def boot(self) -> None:
