@@ -174,16 +174,9 @@ fn max_identities(v: &mut Values) -> u64 {
 /// A shorter timeout would not outlast the retransmission of a lost TCP segment.
 const MIN_FAILURE_TIMEOUT_MS: u64 = 500;
 
-/// Java does not know these keys, so nothing requires its rule that a misspelt value means false.
-pub(crate) const STRICT_BOOLEANS: [Key; 3] = [
-    Key::ConditionalCommit,
-    Key::FastFailover,
-    Key::LinearizableReads,
-];
-
 fn check_failover(v: &mut Values) {
     let errors = v.problems.len();
-    for key in STRICT_BOOLEANS {
+    for key in crate::values::STRICT_BOOLEANS {
         let is_bool = |text: &str| strict_bool(text).is_some();
         only(v, key, is_bool, "expected true or false");
     }

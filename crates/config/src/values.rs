@@ -636,10 +636,17 @@ pub(crate) fn is_all_voters(text: &str) -> bool {
     java_trim(text).eq_ignore_ascii_case("all-voters")
 }
 
+/// Java does not know these keys, so nothing requires its rule that a misspelt value means false.
+pub(crate) const STRICT_BOOLEANS: [Key; 3] = [
+    Key::ConditionalCommit,
+    Key::FastFailover,
+    Key::LinearizableReads,
+];
+
 /// Describes a value that Java accepts but interprets in a surprising way.
 fn surprising_interpretation(spec: &KeySpec, text: &str, parsed: &ParsedValue) -> Option<String> {
     // A misspelt value of these keys is an error instead.
-    if crate::extensions::STRICT_BOOLEANS.contains(&spec.key) {
+    if STRICT_BOOLEANS.contains(&spec.key) {
         return None;
     }
     if spec.key == Key::DbAutocreate && is_all_voters(text) {

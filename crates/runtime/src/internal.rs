@@ -36,7 +36,7 @@ pub fn restore(server: &Server, request: RestoreRequest) {
 
 /// Whether this machine has the address of `host`. It blocks for a DNS lookup.
 pub fn is_local(host: &str) -> bool {
-    crate::ensemble::listeners::is_local(host)
+    crate::net::listen::is_local(host)
 }
 
 pub fn has_core_exited(server: &Server) -> bool {

@@ -15,7 +15,6 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::AbortHandle;
 use zooid_config::{ClientAddress, EnsembleConfig, Membership, Role};
-use zooid_proto::address;
 use zooid_zab::{Port, Sid};
 
 /// The interval between bind attempts, as in Java.
@@ -206,11 +205,6 @@ impl MemberListeners {
             }
         }
     }
-}
-
-/// Whether this machine has the address of `host`. It blocks for a DNS lookup.
-pub(crate) fn is_local(host: &str) -> bool {
-    std::net::TcpListener::bind((address::resolvable(host), 0)).is_ok()
 }
 
 /// The hosts of all members except `own`.

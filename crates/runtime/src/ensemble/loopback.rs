@@ -11,9 +11,8 @@ use zooid_proto::address;
 use zooid_proto::internal::is_loopback;
 use zooid_zab::Sid;
 
-use super::listeners::is_local;
 use super::peer_auth::PeerHosts;
-use crate::net::listen::Listener;
+use crate::net::listen::{Listener, is_local};
 
 /// How often a peer's name is looked up again while it does not resolve, or leads to this machine.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,7 +2,6 @@
 //! sees them. Each handshake runs in its own task with a timeout, so a silent peer blocks no other.
 
 use super::invitations::Invitations;
-use super::outsiders::MembershipNotice;
 use super::sasl::{self, AcceptorFactory, DetectedProtocol, InitiatorFactory};
 #[doc(hidden)]
 pub use crate::compat::ensemble_entrance::*;
@@ -26,7 +25,7 @@ use zooid_proto::vote::{ElectionAddress, InitialMessage};
 use zooid_sasl::principal::{Principal, member_host};
 use zooid_tls::Context;
 use zooid_tls::internal::{NameMismatch, accept_from_any_server};
-use zooid_zab::{Port, Sid};
+use zooid_zab::{Peer, Port, Sid};
 
 /// The timeout for each of the TLS and SASL handshakes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,6 +38,24 @@ const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The fatal TLS alert `protocol_version`, sent to a peer that does not use TLS.
 const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
+
+/// What this member sends to an outsider.
+#[derive(Debug, Clone)]
+pub(crate) struct MembershipNotice {
+    pub(super) sid: Sid,
+    pub(super) hello: Vec<u8>,
+    pub(super) frame: Vec<u8>,
+}
+
+impl MembershipNotice {
+    pub(super) fn of(peer: &Peer, sid: Sid) -> Option<MembershipNotice> {
+        Some(MembershipNotice {
+            sid,
+            hello: peer.hello().to_vec(),
+            frame: zooid_zab::internal::membership_notice(peer)?,
+        })
+    }
+}
 
 /// The hosts of the other members and of the invited servers, by server ID.
 #[derive(Debug, Default)]

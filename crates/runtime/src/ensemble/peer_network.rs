@@ -145,12 +145,14 @@ impl PeerNetwork {
         let Some(why) = outsider else {
             return Ok(wire);
         };
-        Err(Some(match outsiders::inform(self, wire).await {
-            Some(sid) => format!(
-                "it calls itself server {sid}, and was sent only the membership; if it is a former member, stop it. Otherwise: {why}"
-            ),
-            None => why,
-        }))
+        Err(Some(
+            match outsiders::inform(&self.entrance, &self.names, wire).await {
+                Some(sid) => format!(
+                    "it calls itself server {sid}, and was sent only the membership; if it is a former member, stop it. Otherwise: {why}"
+                ),
+                None => why,
+            },
+        ))
     }
 
     /// The only member at this address, according to the DNS cache.

@@ -174,6 +174,11 @@ pub(crate) fn probe(host: Option<&str>, port: u16) -> io::Result<Vec<IpAddr>> {
     Ok(bindable)
 }
 
+/// Whether this machine has the address of `host`. It blocks for a DNS lookup.
+pub(crate) fn is_local(host: &str) -> bool {
+    std::net::TcpListener::bind((resolvable(host), 0)).is_ok()
+}
+
 fn bind(address: SocketAddr) -> io::Result<Socket> {
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;

@@ -362,7 +362,7 @@ impl CoreDependencies<'_> {
             &mut options,
             crate::storage::nested_database::explain(config, dirs).is_some(),
         );
-        set_host_check(&mut options, ensemble::listeners::is_local);
+        set_host_check(&mut options, crate::net::listen::is_local);
         if let Some(stored) = stored {
             set_stored_membership(&mut options, stored.to_string());
         }
