@@ -52,7 +52,7 @@ pub struct SelfReport {
     /// `None` without a backup location, and from release 0.1.1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupReport>,
-    /// It is empty, and `db.autocreate=false` keeps it from founding an ensemble.
+    /// `db.autocreate` or a reset keeps it from founding an ensemble, at least while a voter is absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_uninitialised: bool,
     /// Why it does not serve. It is `None` from releases before 0.1.3.

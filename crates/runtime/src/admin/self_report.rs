@@ -12,7 +12,7 @@ use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
     ServerReport, Version,
 };
-use zooid_node::internal::{blocked_subjects, policy_state};
+use zooid_node::internal::{awaits_all_voters, blocked_subjects, policy_state};
 use zooid_proto::path::CONFIG;
 use zooid_proto::records::{Acl, perms};
 use zooid_store::OsFileSystem;
@@ -135,7 +135,8 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
     set_access(&mut own, access(server, is_administrator));
-    set_uninitialised(&mut own, is_uninitialised(server));
+    let needs_others = !server.shared.is_running() && awaits_all_voters(&server.shared);
+    set_uninitialised(&mut own, needs_others || is_uninitialised(server));
     let backup = server.backup.as_ref();
     set_backup(
         &mut own,
