@@ -13,7 +13,8 @@ pub use crate::reloadable::USERS_FILE;
 pub use crate::saved_files::{LAST_READ_FILE, PASSWORD_FILE_KEY, SavedFiles, has_marker};
 pub use crate::stored_membership::{
     CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, highest_stored_id,
-    list_as_observer, membership_file, read_stored_versions, void_marker, void_versions,
+    list_as_observer, membership_file, read_stored_versions, stored_members, void_marker,
+    void_versions,
 };
 use crate::{Config, Membership, SaslConfig, SaslCredentials, ensemble, load};
 

@@ -178,19 +178,23 @@ fn versions_named(base: &Path, infix: &str) -> Vec<i64> {
 
 /// Returns the highest server ID in any membership file beside `base`, including the retired ones.
 pub fn highest_stored_id(base: &Path) -> Option<i64> {
-    let infix = format!("{}.dynamic.", base.file_name()?.to_string_lossy());
-    let names = os::names(base.parent()?).into_iter();
-    let ids = names
+    stored_members(base).iter().map(|it| it.id).max()
+}
+
+/// Returns the servers in all membership files beside `base`, including the retired ones.
+pub fn stored_members(base: &Path) -> Vec<Member> {
+    let name = base.file_name().unwrap_or_default().to_string_lossy();
+    let infix = format!("{name}.dynamic.");
+    let names = os::names(base.parent().unwrap_or(base)).into_iter();
+    let memberships = names
         .filter(|name| name.contains(&infix))
         .filter_map(|name| {
             let bytes = os::read(&base.with_file_name(name)).ok()?;
-            Membership::parse(&latin1(&bytes), true)
-                .ok()?
-                .members
-                .into_keys()
-                .next_back()
+            Membership::parse(&latin1(&bytes), true).ok()
         });
-    ids.max()
+    memberships
+        .flat_map(|it| it.members.into_values())
+        .collect()
 }
 
 /// Reads the memberships beside `base`.

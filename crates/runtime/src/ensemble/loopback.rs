@@ -22,13 +22,18 @@ pub(super) fn is_accidental(host: Option<&str>, listener: &Listener) -> bool {
     host.is_some_and(|host| !is_loopback(host)) && listener.is_loopback_only()
 }
 
-/// Waits until a member or an invited server is on another machine, and returns its host.
+/// Waits until a member, a former member or an invited server is on another machine, and returns its host.
 pub(super) async fn remote_peer(hosts: &PeerHosts) -> String {
     loop {
         // Created first, so that no change during the lookups is missed.
         let changed = hosts.changed.notified();
-        let peers = hosts.admitted();
-        let lookups = tokio::task::spawn_blocking(|| peers.into_iter().find(|it| is_remote(it)));
+        let (invited, mut peers) = (hosts.invited(), hosts.all());
+        peers.extend(hosts.former.get().into_iter().flatten().cloned());
+        let lookups = tokio::task::spawn_blocking(|| {
+            // An invited server fetches its invitation even if its name does not resolve here yet.
+            let invited = invited.into_iter().find(|it| !is_local(it));
+            invited.or_else(|| peers.into_iter().find(|it| is_remote(it)))
+        });
         if let Ok(Some(peer)) = lookups.await {
             return peer;
         }

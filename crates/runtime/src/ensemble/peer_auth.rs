@@ -10,7 +10,7 @@ use crate::net::foreign_protocols;
 use crate::state::error::StartError;
 use bytes::BytesMut;
 use parking_lot::RwLock;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,6 +62,8 @@ impl MembershipNotice {
 pub struct PeerHosts {
     members: RwLock<BTreeMap<Sid, Vec<String>>>,
     pub(crate) invitations: Invitations,
+    /// The hosts of the other servers in the stored memberships. A former member must be able to connect.
+    pub(crate) former: OnceLock<BTreeSet<String>>,
     /// Signalled when the members or the invitations have changed.
     pub(crate) changed: AssertUnwindSafe<Notify>,
     /// Set while only a host that is not listed here can bring this member the current membership.
@@ -137,13 +139,17 @@ impl PeerHosts {
     }
 
     /// Returns the hosts that may connect.
-    pub(super) fn admitted(&self) -> Vec<String> {
+    fn admitted(&self) -> Vec<String> {
         let mut hosts = self.all();
         hosts.extend(self.own_pod.get().cloned());
-        for invitation in self.invitations.pending().values() {
-            hosts.extend(invitation.member.addresses.iter().map(|it| it.host.clone()));
-        }
+        hosts.extend(self.invited());
         hosts
+    }
+
+    pub(super) fn invited(&self) -> Vec<String> {
+        let pending = self.invitations.pending();
+        let addresses = pending.values().flat_map(|it| &it.member.addresses);
+        addresses.map(|it| it.host.clone()).collect()
     }
 
     /// Returns a TLS filter that also accepts the other servers of the members' CA.

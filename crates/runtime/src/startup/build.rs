@@ -322,6 +322,12 @@ impl CoreDependencies<'_> {
             let hosts = ensemble::listeners::other_hosts(&configured, member.sid);
             net.entrance.hosts.follow(hosts);
         }
+        let base = zooid_config::stored_membership_path(config.file.as_deref(), &config.data_dir);
+        let stored = zooid_config::internal::stored_members(&base).into_iter();
+        let former = stored
+            .filter(|it| it.id != member.sid)
+            .flat_map(|it| it.addresses);
+        let _ = (net.entrance.hosts.former).set(former.map(|it| it.host).collect());
         let ports =
             MemberListeners::open(&members, member, net.clone(), client, own.moves, own.bound);
         if let Some(path) = member.oracle_path.clone() {
