@@ -702,11 +702,9 @@ impl Peer {
                     self.become_role(state, vote, false);
                 }
             }
-            ElectionEvent::NewerConfig(text) => {
-                // A server that has a role learns of new configurations through the broadcast.
-                if !matches!(self.state, State::Looking) {
-                    return;
-                }
+            // A server that has a role learns of new configurations through the broadcast.
+            ElectionEvent::NewerConfig(_) if !matches!(self.state, State::Looking) => {}
+            ElectionEvent::NewerConfig(text) | ElectionEvent::LeftBehind(text) => {
                 match QuorumVerifier::parse(&text) {
                     Ok(config) if !self.core.params.reconfig => {
                         if !self.core.exits_if_displaced(&config) {

@@ -62,6 +62,9 @@ pub(crate) enum ElectionEvent {
     /// [`Elections::reconfigure`](crate::election::Elections::reconfigure). If the membership
     /// differs, the election is suspended and no further event follows before that call.
     NewerConfig(String),
+    /// This server has a role, but a voter has committed this configuration in a later epoch, and it omits a whole
+    /// quorum with this server. That quorum has returned after a recovery, and would serve a second tree.
+    LeftBehind(String),
     /// A server that elected this one is looking again, and the remaining supporters are short of a
     /// quorum (ZOOKEEPER-3109).
     SupporterLooking {
@@ -260,6 +263,11 @@ impl FastLeaderElection {
         self.buffer_early(from, n, first);
         if self.is_looking() && (self.cx.settings.reconfig || self.cx.electorate.contains(from)) {
             self.check_config(from, n, step);
+        } else if let State::Settled(settled) = &self.state
+            && let Some(text) = n.config.as_deref()
+            && (self.cx.electorate).is_left_behind(self.cx.sid, settled.vote.epoch, from, text)
+        {
+            step.events.push(ElectionEvent::LeftBehind(text.to_owned()));
         }
         let (own_vote, own_state) = match &self.state {
             State::Suspended { .. } => return,

@@ -111,6 +111,20 @@ impl VotingConfig {
         }
     }
 
+    /// Whether the configuration `text` of the voter `from` has omitted a quorum with `own`, after the epoch of that
+    /// server's leader. `from` must have kept its line: a host that another ensemble has taken over proves nothing.
+    pub(super) fn is_left_behind(&self, own: Sid, epoch: i64, from: Sid, text: &str) -> bool {
+        self.parse_if_newer(text).is_some_and(|config| {
+            let omitted = self.committed.voters() - config.voters();
+            let lines = self.committed.member(from).zip(config.member(from));
+            zooid_proto::zxid::epoch(config.version()) > epoch
+                && config.is_voter(from)
+                && lines.is_some_and(|(old, new)| new.has_addresses_of(old))
+                && omitted.contains(&own)
+                && self.committed.decides(&omitted, None)
+        })
+    }
+
     /// Encodes a notification, which carries the committed configuration.
     pub(super) fn frame(&self, vote: Vote, state: PeerState) -> Vec<u8> {
         let mut frame = Vec::with_capacity(48 + self.config_text.len());

@@ -236,6 +236,30 @@ fn static_members_exit_if_a_survivor_has_left_their_quorum_behind() {
 }
 
 #[test]
+fn serving_quorum_stands_down_once_it_reaches_the_survivor_that_has_left_it_behind() {
+    // A host that serves another ensemble under another line has no say.
+    for (host, stands_down) in [("127.0.0.1", true), ("elsewhere", false)] {
+        let (mut world, _) = serving(&[1, 2, 3].map(member));
+        world.crash(1);
+        let survivor = world.servers.get_mut(&1).unwrap();
+        let line = member(1).replace("127.0.0.1", host);
+        survivor.disk.config = format!("{line}\nversion=900000000");
+        (survivor.disk.accepted, survivor.disk.current) = (9, 9);
+        survivor.options.provenance = None;
+        world.start(1);
+        world.pass(10_000);
+        for sid in [2, 3] {
+            let config = world.servers[&sid].peer.as_ref().unwrap().config();
+            assert_eq!(
+                !config.contains("server.2="),
+                stands_down,
+                "{host}: {config}"
+            );
+        }
+    }
+}
+
+#[test]
 fn new_host_does_not_undo_the_edit_that_adds_it() {
     let (mut world, _) = serving(&[1, 2, 3].map(member));
     let lines = [1, 2, 3, 4].map(member);
