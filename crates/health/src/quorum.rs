@@ -131,7 +131,13 @@ impl QuorumStatus {
         // The count does not say which of the unknown voters it includes, unless that is all or none.
         let is_up = match followers + 1 {
             counted if counted >= self.voter_count() as i64 => true,
-            counted if counted <= self.voters(Presence::Up).len() as i64 => false,
+            // A leader that counts no quorum still has followers, such as one with a hung disk.
+            counted
+                if counted <= self.voters(Presence::Up).len() as i64
+                    && self.holds_without(None) =>
+            {
+                false
+            }
             _ => return,
         };
         self.resolve(|quorum, id| (!quorum.is_observer(id)).then_some(is_up));
