@@ -554,8 +554,8 @@ fn quorum(
         MyId::Number(id) if !membership.members.contains_key(&id) => v.problems.push(Problem {
             origin: None,
             setting: None,
-            text: format!("{file} holds {id}, which is not in the list of members: {expected}. If this server was removed, \
-                 keep its ID, and add it again with `zooid member add`"),
+            text: format!("{file} holds {id}, which is not in the list of members. If this server was removed, do not give it \
+                 a member's ID: run `zooid reset -c zoo.cfg` here, and add it again with `zooid member add`. Otherwise: {expected}"),
             exit_code: 1,
         }),
         MyId::Number(_) => {}

@@ -68,7 +68,7 @@ pub(crate) fn outsiders(survey: &Survey) -> impl Iterator<Item = Finding> {
         let (text, advice) = match state {
             "removed" => (
                 "was removed from the membership, but is still running",
-                "stop it: it has no vote, but can still serve clients",
+                "stop it: it has no vote, but may still serve clients",
             ),
             _ => (
                 "is running, but is not in the membership",

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use zooid_node::recover::RecoveryError;
 use zooid_store::StoreError;
 
-const FOREIGN_ADDRESS: &str = ". This machine does not have that address. If it is a clone of the member, or its former host, \
+const FOREIGN_ADDRESS: &str = "but this machine does not have it. If it is a clone of the member, or its former host, \
     do not start it with this configuration. If the address leads here through NAT, set quorumListenOnAllIPs=true";
 
 /// Why a server did not start, or had to stop.
@@ -61,8 +61,8 @@ pub enum StartError {
     Tls(String),
     /// No port for other members can be bound.
     #[error(
-        "cannot listen on {address}: {source}; this is the member's address in its server.N line, and electionPortBindRetry sets the number of attempts{}",
-        if source.kind() == std::io::ErrorKind::AddrNotAvailable { FOREIGN_ADDRESS } else { "" }
+        "cannot listen on {address}: {source}; this is the member's address in its server.N line, {}",
+        if source.kind() == std::io::ErrorKind::AddrNotAvailable { FOREIGN_ADDRESS } else { "and electionPortBindRetry sets the number of attempts" }
     )]
     MemberPort {
         /// Host and port.

@@ -4,6 +4,12 @@
 //! `--seeds N` instead runs N seeds of each scenario whose name contains the value of `--only`.
 //! `--run SEED` prints the last `--tail` lines of one run's event log. With `--protections off`,
 //! the members behave like a release without self-repair.
+//!
+//! These seeds fail, and are contrived:
+//!
+//! - 96424: empty servers found an ensemble and go through three epochs before the standalone server joins. One then
+//!   reports lost writes, and waits for an operator.
+//! - 96760: a foreign volume meets a leader that was reset and has run 0.1.0, and is taken for a lagging one.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
