@@ -183,21 +183,32 @@ class HostedEnsemble(Ensemble):
                 run(self._contexts, "tls", "init", "--dir", self.dir / "tls", "--member", member.host)
             shutil.copy(certificate, member.conf / "member.pem")
 
+    def found(self, *members: Server) -> Server:
+        """Lets empty members found an ensemble without the other voters, and returns the leader."""
+        for member in members:
+            directory = Path(str(member.settings.get("dataLogDir") or member.data))
+            directory.mkdir(exist_ok=True)
+            (directory / "initialize").touch()
+        self.start(*members)
+        return self.wait_ready()
+
     def begin(self) -> Server:
         """The first call also gives the ensemble a past: a write, and a later epoch in which the last voter leads."""
         if self._has_past:
             return super().begin()
         self._has_past = True
-        self.start()
+        # The last voter starts late, so that another one is elected, if the others are a quorum.
+        *others, last = self.voters
+        if len(others) > 1:
+            self.found(*others)
+        self.start(*(member for member in self.members if not member.process))
         leader = self.wait_ready()
         client: Any = leader.client()
         client.create("/past")
         client.close()
-        last = self.voters[-1]
         # A transfer to a named successor needs fast failover, and a quorum without the leader.
-        if len(self.voters) < 3 or last.settings.get("fastFailover") == "false":
-            return self.restart_all()
-        for successor in (self.voters[0], last) if leader is last else (last,):
-            self.zooid("transfer-leader", str(successor.sid))
-            leader = self.wait_ready()
-        return leader if leader is last else self.restart_all()
+        if leader is not last and len(others) > 1 and last.settings.get("fastFailover") != "false":
+            self.zooid("transfer-leader", str(last.sid))
+            if self.wait_ready() is last:
+                return last
+        return self.restart_all()

@@ -58,6 +58,7 @@ def test_a_members_file_shows_the_access_rules(deploy):
     assert "superUser is" in host.zooid("status", "--json", "-c", CONFIG, check=False).stdout
 
 
+@pytest.mark.full
 def test_a_plaintext_port_on_loopback_is_not_used_for_other_hosts(deploy):
     d = deploy()
     host = d.followers()[0]

@@ -8,11 +8,10 @@ import pytest
 from harness.expect import eventually, same
 from harness.hosts.deployment import CONFIG
 from harness.hosts.profile import REFERENCE, Profile
-from harness.plugin import full
 
 from .test_members import invite, wait_for_voters
 
-pytestmark = pytest.mark.namespaces
+pytestmark = [pytest.mark.namespaces, pytest.mark.full]
 
 WITHOUT_TLS = Profile("without_tls", tls=False)
 """No certificate keeps staging from joining production."""
@@ -28,7 +27,7 @@ def reset(host):
 
 @pytest.mark.parametrize(
     "profile, clear",
-    [(REFERENCE, remove_database), full(REFERENCE, reset), full(WITHOUT_TLS, remove_database), full(WITHOUT_TLS, reset)],
+    [(REFERENCE, remove_database), (REFERENCE, reset), (WITHOUT_TLS, remove_database), (WITHOUT_TLS, reset)],
     ids=lambda value: getattr(value, "__name__", str(value)),
 )
 def test_staging_is_refreshed_twice_from_production(deploy, profile, clear):

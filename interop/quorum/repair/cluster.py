@@ -162,9 +162,3 @@ class HostedCluster(Cluster, HostedEnsemble):
 
     def run_status(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return self.zooid("status", *arguments, check=False)
-
-    def found(self, *members: Server) -> Server:
-        """Lets empty members found an ensemble without the other voters, and returns the leader."""
-        for member in members:
-            Path(member.data, "initialize").touch()
-        return self.serve(*members)

@@ -20,6 +20,7 @@ FUTURE_ZXID = 0x7000_0000 << 32
 """Far above the epoch that the clock suggests, so that only the data directory can tell a later command about it."""
 
 
+@pytest.mark.full
 def test_restore_refuses_the_id_of_another_member(cluster, folder):
     backup, member = f"{folder}/backup", cluster.members[1]
     fill(cluster.begin(), "/app", 5)
@@ -79,6 +80,7 @@ def test_zxids_rise_across_repairs(cluster, folder):
     serve(third, first, second)
 
 
+@pytest.mark.full
 def test_zxids_rise_across_recoveries_and_a_restore_on_an_empty_disk(cluster, folder):
     def write(path):
         leader = cluster.serve()
@@ -147,6 +149,7 @@ def test_only_a_reset_makes_empty_members_wait(deploy):
     assert count(cluster.serve(*two), "/app") == 0
 
 
+@pytest.mark.full
 def test_empty_members_found_nothing_beside_a_nested_database(cluster):
     first, *others = cluster.members
     fill(cluster.begin(), "/app", 5)

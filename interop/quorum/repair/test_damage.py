@@ -38,7 +38,7 @@ def each_fault(names, sample):
     return pytest.mark.parametrize("fault", [name if name in sample else full(name) for name in names])
 
 
-@each_fault(FAULTS, sample=("middle_entry", "no_snapshots", "empty_epoch"))
+@each_fault(FAULTS, sample=("middle_entry",))
 def test_member_recovers_from_healthy_peers(cluster, fault):
     victim = with_healthy_peers(cluster)
     term = cluster.term()
@@ -224,6 +224,7 @@ def test_one_intact_log_ends_a_loss_on_all_voters(cluster):
     cluster.require_healthy()
 
 
+@pytest.mark.full
 def test_returned_files_end_a_loss_on_all_voters(deploy):
     """The first start sets the logs after the gap aside, and the second must take them back."""
     cluster = deploy(settings={"snapCount": EARLY})

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.namespaces
 
 ORDERS = ["".join(order) for order in permutations("123")]
 ORIGINS = ("standalone", "one_member")
-SAMPLE = [("standalone", "321", "together"), ("one_member", "231", "in_turn")]
+SAMPLE = [("standalone", "321", "together")]
 CASES = [(origin, order, pace) for origin in ORIGINS for order in ORDERS for pace in ("together", "in_turn")]
 
 

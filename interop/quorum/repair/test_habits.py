@@ -16,6 +16,7 @@ from .cluster import also_plain, count, fill, separate_logs, succeed
 pytestmark = pytest.mark.namespaces
 
 
+@pytest.mark.full
 def test_an_edit_of_the_dynamic_file_can_be_undone(deploy):
     def restart_with(role):
         cluster.stop()

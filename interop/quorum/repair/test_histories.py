@@ -142,7 +142,8 @@ def test_two_detours_from_the_same_zxid_are_not_merged(cluster):
     assert count_in_copy(preserved(second)[-1], "/own2") == 10
 
 
-@pytest.mark.parametrize("written", [0, full(1)])
+@pytest.mark.full
+@pytest.mark.parametrize("written", [0, 1])
 def test_a_detour_without_writes_gives_way_to_another(cluster, written):
     fill(cluster.begin(), "/early", 5)
     cluster.wait_in_sync()

@@ -104,6 +104,7 @@ def test_members_are_seeded_from_one_snapshot(deploy, seeded):
     cluster.require_healthy()
 
 
+@pytest.mark.full
 def test_logs_move_to_a_new_directory_and_back(cluster):
     fill(cluster.begin(), "/early", EARLY)
     cluster.stop()
