@@ -282,6 +282,7 @@ impl ElectionSimulation {
                 ElectionEvent::SupporterLooking { .. } => {}
                 ElectionEvent::NewerConfig(text) => panic!("unexpected configuration {text}"),
                 ElectionEvent::LeaderLooking { to } => assert_eq!(to, None, "no leader hands over"),
+                ElectionEvent::LeftBehind(_) => panic!("no membership changes"),
                 ElectionEvent::HandOverDone => panic!("no leader hands over"),
             }
         }
