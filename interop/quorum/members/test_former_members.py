@@ -10,6 +10,7 @@ from harness.hosts.deployment import CONFIG
 from harness.hosts.profile import PLAIN, REFERENCE, TLS_AND_SASL, Profile
 from harness.plugin import full
 
+from .test_addresses import install_on_debian
 from .test_members import invite, wait_for_voters
 from .test_waiting import reason_of
 
@@ -75,6 +76,28 @@ def test_the_old_quorum_serves_no_second_tree_after_a_recovery(machines, profile
             # Without certificates, a server outside the membership may follow, as in Apache ZooKeeper.
             eventually(lambda: "exists" in host.request("create", "/lock", check=False).stderr, host.log_tail)
             assert host.mode() == "follower" and "abandoned" not in host.request("ls", "/").stdout
+
+
+@pytest.mark.parametrize("survivor_id", [full(1), 3])
+def test_an_old_quorum_that_serves_stands_down_for_a_survivor_on_debian(machines, survivor_id):
+    d = machines(3)
+    members = install_on_debian(d, 3)
+    survivor = d.hosts[survivor_id]
+    lost = [host for host in members if host is not survivor]
+    for host in members:
+        host.start()
+    d.wait_ready()
+    survivor.request("create", "/app")
+    for host in members:
+        host.kill()
+    survivor.zooid("recover", "-c", CONFIG, "--lost", ",".join(str(host.sid) for host in lost), "--alone", "--yes")
+    for host in lost:
+        host.start()
+    d.wait_ready()
+    survivor.start()
+    for host in lost:
+        eventually(lambda: reason_of(host) == "removed", host.log_tail)
+    assert [host.mode() for host in (survivor, *lost)] == ["leader", None, None]
 
 
 @pytest.mark.full
