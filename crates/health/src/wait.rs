@@ -274,7 +274,7 @@ impl Wait {
             }
             WaitReason::NestedDatabase => "set dataDir to the directory that its log names, and restart it".to_owned(),
             WaitReason::Loopback { .. } => "name its host in that line, or set `quorumListenOnAllIPs=true` in its zoo.cfg, and restart it".to_owned(),
-            WaitReason::Removed => format!("stop it. To make it a member, run `zooid reset -c {config}` there, which preserves a copy, and then `zooid member add HOST`"),
+            WaitReason::Removed => format!("if it is joining, repeat `zooid member add HOST`. Otherwise stop it; to add it again, first run `zooid reset -c {config}` there, which preserves a copy"),
             WaitReason::MissingCommit { after_zxid } => format!(
                 "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the loss, {}",
                 match after_zxid {

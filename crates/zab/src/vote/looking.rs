@@ -190,6 +190,12 @@ impl LookingState {
             let why = "the quorum oracle allows it to lead";
             return Some(Decision::new(vote, BTreeSet::from([from]), why));
         }
+        // Under TLS, a voter that has joined since this server was invited does not admit it yet.
+        let is_unlisted = cx.electorate.committed().member(cx.sid).is_none();
+        if from_leader && is_unlisted && cx.reachability.leaders.get(&from) == Some(&true) {
+            let why = "it is established, and this server is not a member";
+            return Some(Decision::new(vote, BTreeSet::from([from]), why));
+        }
         // A server that has lost data may have promised a later epoch, so it completes no quorum.
         let from_leader = from_leader && !cx.abstains();
         if from_leader && self.completes_quorum_of(&ballot, cx) {
