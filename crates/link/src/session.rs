@@ -176,6 +176,8 @@ pub async fn create_protected(client: &Client, path: &str, data: &[u8]) -> anyho
                     .filter(|it| it.starts_with(LINKS));
                 let list = match parent {
                     Some(parent) if has_admin_secret(client) => client.get_acl(parent).await?.0,
+                    // A link in the other direction trusts only an ID that nobody else can modify.
+                    None if prefix == ID && has_admin_secret(client) => acl::read().to_vec(),
                     _ => acl::open().to_vec(),
                 };
                 client.create(prefix, data, &list, mode).await
