@@ -23,7 +23,7 @@ use crate::restore::{BackupSource, DirectoryOptions, RestoreWarning};
 pub mod locate {
     pub use crate::locate::{
         client_addresses, current_addresses, first_serving, has_alarm, has_live_token, local_http,
-        local_member, members,
+        local_member, members, unlisted_server,
     };
 }
 

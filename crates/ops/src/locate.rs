@@ -93,6 +93,19 @@ pub fn members(
     Ok(addresses.join(","))
 }
 
+/// Returns the client address of the server with this configuration, if its stored membership omits it.
+pub fn unlisted_server(config: &Config, uses_tls: bool) -> Option<String> {
+    let found = hosts::from_file(config.file.as_ref()?).ok()?;
+    let own = config.membership.as_ref()?.members.get(&config.my_id?)?;
+    if found.membership.members.contains_key(&own.id) {
+        return None;
+    }
+    match found.secure_port.filter(|_| uses_tls) {
+        Some(port) => hosts::secure_address(own, port),
+        None => hosts::client_address(own, found.client_port),
+    }
+}
+
 /// Returns the HTTP address of the member on this host, its token file if that is usable, and its CA file for HTTPS.
 ///
 /// # Errors

@@ -135,7 +135,12 @@ def removed(d):
     d.wait_ready()
     d.zooid("member", "remove", former.sid)
     former.start()
-    assert "`zooid member add HOST`" in advice(former, "removed", "is not in the ensemble's membership")
+    eventually(lambda: reason_of(former) == "removed", former.log_tail)
+    eventually(lambda: re.search("reason=.*not in the ensemble's membership.*`zooid reset ", former.log()), former.log_tail)
+    # The ensemble itself is healthy, so this is a note.
+    for tool in "status", "doctor":
+        printed = " ".join(former.zooid(tool, "-c", CONFIG, check=False).stdout.split())
+        assert "server.3 (zk3:" in printed and "was removed from the membership" in printed, printed
     former.stop()
     rejoin(d, former)
 

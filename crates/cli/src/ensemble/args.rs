@@ -45,7 +45,16 @@ impl EnsembleArgs {
         // A pipe can be read only once, which the prober does.
         let file = self.config.as_deref().filter(|it| it.is_file());
         let target = Target::of(file, self.members.as_deref(), &self.connection)?;
-        let (connection, member) = target.resolve_with_member(Reach::AllMembers)?;
+        let (mut connection, member) = target.resolve_with_member(Reach::AllMembers)?;
+        // A former member may still be running on this host.
+        if let Some(config) = target.selecting_file().and_then(read_config)
+            && let Some(own) = zooid_ops::internal::locate::unlisted_server(
+                &config,
+                connection.security.tls.is_some(),
+            )
+        {
+            connection.servers += &format!(",{own}");
+        }
         let is_named = self.config.is_none() || connection.servers_origin == SettingOrigin::Flag;
         let prober = Prober::new(
             is_named.then_some(&connection.servers),
