@@ -22,13 +22,16 @@ pub(super) fn is_accidental(host: Option<&str>, listener: &Listener) -> bool {
     host.is_some_and(|host| !is_loopback(host)) && listener.is_loopback_only()
 }
 
-/// Waits until a member, a former member or an invited server is on another machine, and returns its host.
+/// Waits until a member, an invited server or a sole member's former peer is on another machine, and returns its host.
 pub(super) async fn remote_peer(hosts: &PeerHosts) -> String {
     loop {
         // Created first, so that no change during the lookups is missed.
         let changed = hosts.changed.notified();
         let (invited, mut peers) = (hosts.invited(), hosts.all());
-        peers.extend(hosts.former.get().into_iter().flatten().cloned());
+        // Members that share this machine, as for a copy of production, would compete for the wildcard address.
+        if peers.is_empty() {
+            peers.extend(hosts.former.get().into_iter().flatten().cloned());
+        }
         let lookups = tokio::task::spawn_blocking(|| {
             // An invited server fetches its invitation even if its name does not resolve here yet.
             let invited = invited.into_iter().find(|it| !is_local(it));
