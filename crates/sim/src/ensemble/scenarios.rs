@@ -3,9 +3,11 @@
 //!
 //! Three scenarios have tests outside the simulator:
 //!
-//! - 12, a snapshot is written while transactions are applied: `a_fuzzy_snapshot_and_its_log_give_the_live_tree` in `tree`
-//! - 16, learners have accepted a later epoch: `leader_steps_down_for_a_voter_with_a_later_accepted_epoch` in `zab`
-//! - 20, a server sends votes continuously: `redundant_notifications_do_not_extend_finalize_wait` in `zab`
+//! | | failure | test | file |
+//! |---|---|---|---|
+//! | 12 | A snapshot is written while transactions are applied | `a_fuzzy_snapshot_and_its_log_give_the_live_tree` | `crates/tree/tests/it/model.rs` |
+//! | 16 | Learners have accepted a later epoch than their leader | `leader_steps_down_for_a_voter_with_a_later_accepted_epoch` | `crates/zab/tests/it/ensemble.rs` |
+//! | 20 | A server sends votes continuously | `redundant_notifications_do_not_extend_finalize_wait` | `crates/zab/src/vote/tests.rs` |
 
 pub use super::plan::{DriverGuarantee, Safeguard};
 #[cfg(feature = "mutations")]

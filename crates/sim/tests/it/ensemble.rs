@@ -154,18 +154,15 @@ fn named(row: &str) -> Option<(&str, &str)> {
 fn every_scenario_is_simulated_or_listed_with_its_test() {
     let repo = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &Path| std::fs::read_to_string(path).expect("a file of the repository");
-    let page = read(&repo.join("docs/internals/zab.md"));
-    let (_, list) = page.split_once("## Scenarios").expect("the list");
-    let (list, _) = list.split_once("\n## ").expect("its end");
+    let module = read(&repo.join("crates/sim/src/ensemble/scenarios.rs"));
+    let rows = || module.lines().filter_map(|line| line.strip_prefix("//! "));
     let is_simulated = |number: &u8| SCENARIOS.iter().any(|it| it.number == *number);
     for number in (1..=31).filter(|number| !is_simulated(number)) {
-        let row = list
-            .lines()
-            .find(|row| row.starts_with(&format!("| {number} |")));
+        let row = rows().find(|row| row.starts_with(&format!("| {number} |")));
         let row = row.unwrap_or_else(|| panic!("scenario {number} is not in the list"));
         assert!(named(row).is_some(), "scenario {number} has no test");
     }
-    for (test, file) in list.lines().filter_map(named) {
+    for (test, file) in rows().filter_map(named) {
         let source = read(&repo.join(file));
         let definition = format!("fn {test}(");
         assert!(source.contains(&definition), "{file} has no {test}");
