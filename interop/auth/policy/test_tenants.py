@@ -15,7 +15,7 @@ from harness import wire
 from harness.access_rules import admits, log_in, public_password
 from harness.ensemble import Ensemble
 from harness.expect import DEADLINE_S, eventually
-from harness.hosts.deployment import CONFIG, DATA
+from harness.hosts.deployment import CONF, CONFIG, DATA
 from harness.hosts.writer import PARENT, SessionWriter
 from harness.server import ZOOID
 
@@ -217,6 +217,28 @@ def test_a_password_changes_without_a_refused_login(deploy):
     assert [works(it) for it in ("old", "new")] == [{False}, {True}]
     assert "old password" not in d.zooid("user", "list").stdout
     after.close()
+
+
+@pytest.mark.parametrize("has_file", [pytest.param(True, marks=full), False])
+def test_the_advice_for_a_jaas_user_leads_to_a_rotation(deploy, has_file):
+    d = deploy(members=1, login=("app", "secret"))
+    host, rotate = d.hosts[1], ("user", "passwd", "billing", "--keep-old")
+    jaas = 'Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required user_other="other" {}; }};'
+    host.install("jaas", jaas.format('user_billing="old"'))
+    host.configure({} if has_file else {"sasl.passwordFile": None})
+    d.writer.stop()
+    host.stop()
+    host.env["SERVER_JVMFLAGS"] = f"-Djava.security.auth.login.config={CONF}/jaas"
+    host.start()
+    d.wait_ready()
+    advice = d.zooid(*rotate, input="new", check=False).stderr.replace("FILE", f"{CONF}/moved")
+    commands = re.findall("`zooid (.*?)`", advice)
+    assert len(commands) == (1 if has_file else 2), advice
+    for command in commands:
+        (host if command.startswith("passwd") else d).zooid(*command.split(), input="old")
+    host.install("jaas", jaas.format(""))
+    eventually(lambda: d.zooid(*rotate, input="new", check=False).returncode == 0, "the member has read both files")
+    assert [admits(host.ip, ("billing", password)) for password in ("old", "new", "wrong")] == [True, True, False]
 
 
 def test_a_password_file_can_have_two_passwords(folder):

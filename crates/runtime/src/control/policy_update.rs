@@ -99,13 +99,20 @@ impl PolicyUpdate {
 
 fn user_lines(server: &Server, policy: &Policy, name: &str) -> Result<String, String> {
     let summary = server.runtime().access.read().clone().unwrap_or_default();
+    let sources = policy_state(&server.shared).sources();
     if (summary.users.get(name)).is_some_and(|source| source.starts_with("JAAS")) {
+        let (file, setting) = match sources.and_then(|it| it.password_file()) {
+            Some(file) => (file.display().to_string(), ""),
+            None => (
+                "FILE".to_owned(),
+                ", run `zooid reload --set sasl.passwordFile=FILE`",
+            ),
+        };
         return Err(format!(
-            "the JAAS file defines the user {name}, and has room for one password: first move the user with \
-             `zooid passwd FILE {name}` or `zooid user add {name}`"
+            "the JAAS file defines the user {name}, and has room for one password. Move the user first: enter its current \
+             password with `zooid passwd {file} {name}` on each member{setting}, and then delete the user from the JAAS files"
         ));
     }
-    let sources = policy_state(&server.shared).sources();
     let lines = sources.and_then(|it| it.users(policy).remove(name));
     lines.ok_or_else(|| format!("there is no user {name}"))
 }
