@@ -18,10 +18,11 @@ use crate::reload_args::{Mode, ReloadOptions};
   zooid reload --set log.level=debug
   zooid reload --set sessionRequireClientSASLAuth=true --dry-run")]
 pub(crate) struct ReloadArgs {
-    /// Override this setting on every member. zoo.cfg does not change. Can be repeated.
+    /// Override this setting on every member. zoo.cfg does not change, and its other edits wait for a reload. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// End the override of this setting, so that zoo.cfg or the default applies. Can be repeated.
+    /// End the override of this setting, so that zoo.cfg or the default applies. Without an override, the default
+    /// replaces the line of a writable zoo.cfg. With --local, only the local override ends. Can be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
     /// Validate and show the changes, without saving or applying them.

@@ -6,7 +6,7 @@ use serde_json::json;
 use zooid_model::terminal::escape;
 use zooid_ops::internal::UpdateOutcome;
 use zooid_ops::internal::reload::{
-    accept_policy, changes_policy, commit, policy_plan, reaches_skipped,
+    accept_policy, changes_policy, commit, lifted_rules, policy_plan, reaches_skipped,
 };
 use zooid_ops::reload::{Change, Edits, LockedOutClient, Plan, Reload, Scope};
 
@@ -23,7 +23,7 @@ pub(crate) enum Mode {
 
 #[derive(Args)]
 pub(crate) struct ReloadOptions {
-    /// Proceed even if connected clients are locked out.
+    /// Proceed even if connected clients are locked out, or a default lifts an access rule.
     #[arg(long)]
     pub(crate) force: bool,
     /// Skip members that run Apache ZooKeeper or an older release, or that are down and would miss the change.
@@ -88,12 +88,17 @@ impl ReloadOptions {
                 sections.iter().for_each(|(key, _, lines)| object[key] = json!(lines));
                 print_json(&object)
             };
-            let is_allowed = reload.locked_out() == 0 || self.force;
+            let lifted = lifted_rules(&reload).join(" and ");
+            let is_allowed = reload.locked_out() == 0 && lifted.is_empty() || self.force;
             match self.json {
                 true if is_allowed => {}
                 true => print_result(false)?,
                 false => print(&report(&sections))?,
             }
+            ensure!(
+                is_allowed || lifted.is_empty(),
+                "nothing was changed: the default of {lifted} admits clients that the configuration refuses. To lift that rule, add --force"
+            );
             ensure!(
                 is_allowed,
                 "nothing was changed: {} would be locked out. Give each a valid login, or add --force",

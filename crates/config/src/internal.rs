@@ -2,12 +2,16 @@
 
 use std::path::Path;
 
+pub use crate::edits_file::EDITS_FILE;
 pub use crate::ensemble::MembershipError;
 pub use crate::member_config::{MemberConfig, PolicyConflict};
 pub use crate::member_sources::{
     MemberSources, OverriddenLine, PolicyEdits, describe_saved, password_text_under,
 };
-pub use crate::policy::{Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_replicated};
+pub use crate::policy::{
+    Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_access_setting, is_replicated,
+    is_stricter,
+};
 pub use crate::precedence::{Changes, Lines, comparable_hash};
 pub use crate::reloadable::USERS_FILE;
 pub use crate::saved_files::{LAST_READ_FILE, PASSWORD_FILE_KEY, SavedFiles, has_marker};

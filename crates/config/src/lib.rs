@@ -14,6 +14,8 @@ mod compare;
 mod compat;
 mod config;
 pub mod container;
+mod earlier_files;
+mod edits_file;
 mod ensemble;
 mod exposure;
 mod extensions;

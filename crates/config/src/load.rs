@@ -260,7 +260,7 @@ impl Overrides<'_> {
     ) -> Option<MemberSources> {
         // A reload refuses such an edit instead.
         if !matches!(self, Overrides::StoredIn(_)) {
-            sources.discard_misspelt_edits();
+            sources.ignore_misspelt_lines();
         }
         // The tree is not loaded yet, so the saved values stand for the policy.
         let (users, policy) = (sources.read_users(), Policy::default());

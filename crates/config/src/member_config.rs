@@ -129,7 +129,7 @@ impl MemberConfig {
             .map(<[u8]>::to_vec)
     }
 
-    /// Returns the successor of this configuration, with the changes and the warnings.
+    /// Returns the successor of this configuration, with the changes and the warnings. With `only`, no other key changes.
     ///
     /// # Errors
     /// As [`ActiveValues::reload`].
@@ -138,6 +138,7 @@ impl MemberConfig {
         text: Option<&[u8]>,
         sources: MemberSources,
         policy: &Policy,
+        only: Option<&BTreeSet<String>>,
     ) -> Result<(MemberConfig, ReloadedConfig), ConfigError> {
         let mut overrides = sources.overrides(policy);
         // The checks read the password file, and the server's own is saved only after them.
@@ -152,7 +153,9 @@ impl MemberConfig {
         }
         let mut values = self.values.clone();
         values.has_policy_users = !sources.users(policy).is_empty();
-        let mut reloaded = values.reload(&self.config, self.text_or_initial(text), &overrides)?;
+        let is_selected = |name: &str| only.is_none_or(|keys| keys.contains(name));
+        let text = self.text_or_initial(text);
+        let mut reloaded = values.reload_keys(&self.config, text, &overrides, &is_selected)?;
         (reloaded.warnings).extend(
             sources
                 .overridden_users(policy)

@@ -1,19 +1,23 @@
 //! Reads the files from which a member takes its reloadable settings and its users, and prepares the ones that it saves.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use zooid_sasl::Users;
 
+use crate::earlier_files::{FileMarkers, convert_settings, convert_users};
+use crate::edits_file::{self, EDITS_FILE};
 use crate::misspelling::is_misspelt;
 use crate::policy::{Policy, is_access_setting, is_replicated, is_stricter};
-use crate::precedence::{Changes, Decision, Kind, LastRead, Layers, Lines, MarkedLines, Marker};
+use crate::precedence::{Changes, Decision, Kind, Layers, Lines, MarkedLines, Marker};
 use crate::problem::{ValueOrigin, Warning, WarningSeverity};
 use crate::reloadable::{
-    OVERRIDES_FILE, USERS_FILE, add_overrides, explain_override, is_reloadable, shown,
+    OVERRIDES_FILE, USERS_FILE, add_overrides, default_override, explain_override, is_reloadable,
+    shown,
 };
-use crate::saved_files::{self, LAST_READ_FILE, PASSWORD_FILE_KEY, SavedFiles};
+use crate::saved_files::{self, LAST_READ_FILE, LastRead, PASSWORD_FILE_KEY, SavedFiles};
 use crate::values::{Value, Values};
 use crate::{os, read};
 
@@ -22,6 +26,10 @@ use crate::{os, read};
 pub struct MemberSources {
     settings: Layers,
     users: Layers,
+    /// The markers of the operator's configuration file and password file.
+    markers: [Marker; 2],
+    /// The keys with a line whose last command on this member was `--unset`.
+    unset: BTreeSet<String>,
     /// The operator's reloadable settings, from the configuration file, options and variables.
     configured: Vec<Value>,
     /// The content of the operator's password file.
@@ -94,51 +102,55 @@ impl MemberSources {
         data_dir: &Path,
     ) -> Result<MemberSources, String> {
         let overrides = read_optional(&data_dir.join(OVERRIDES_FILE))?.unwrap_or_default();
-        let (mut saved, _) = saved_files::parse_overrides(&overrides);
-        let has_replicated = saved.lines.keys().any(|name| is_replicated(name));
-        if saved_files::may_be_incomplete(&overrides)
-            && !has_replicated
-            && file.is_some_and(os::is_writable)
-        {
-            // The missing lines are in the configuration file, and are no local removals.
-            saved.marker = Marker::default();
-        }
         // A tool may lack the permission. It then sees no edits.
-        let last_read = os::read(&data_dir.join(LAST_READ_FILE)).unwrap_or_default();
+        let [last_read, edits] =
+            [LAST_READ_FILE, EDITS_FILE].map(|it| os::read(&data_dir.join(it)).unwrap_or_default());
         let (last_settings, last_users) = saved_files::parse_last_read(&last_read)
             .map(<(_, _)>::from)
             .unzip();
         let reloadable = values.all().filter(|(spec, _)| is_reloadable(spec.key));
         let configured = Vec::from_iter(reloadable.map(|(_, value)| value.clone()));
-        let lines = MarkedLines {
+        let operators = MarkedLines {
             lines: configured
                 .iter()
                 .map(|it| (it.name.clone(), it.text.clone()))
                 .collect(),
             marker: Marker::of(config),
         };
+        let saved = Some(saved_files::parse_overrides(&overrides).0);
+        let (mut settings, markers) = load(Kind::Setting, operators, last_settings, saved, &edits);
+        convert_settings(&mut settings, markers, &overrides, || {
+            file.is_some_and(os::is_writable)
+        });
         let users_file = data_dir.join(USERS_FILE);
+        let last_users = last_users.unwrap_or_default();
         Ok(MemberSources {
-            settings: Layers::new(Kind::Setting, lines, last_settings, Some(saved)),
-            users: Layers::new(Kind::User, MarkedLines::default(), last_users, None),
+            settings,
+            users: Layers::new(
+                Kind::User,
+                Lines::new(),
+                Some(last_users.fingerprints),
+                None,
+            ),
+            markers: [markers.current, last_users.marker],
+            unset: edits_file::read_unset(&edits),
             configured,
             passwords: None,
             saved: SavedFiles {
                 overrides,
                 users: None,
                 last_read,
+                edits,
             },
             users_file: std::path::absolute(&users_file).unwrap_or(users_file),
         })
     }
 
-    /// A start takes a misspelt value for the default, as Java does. That must not spread to the other members.
-    pub(crate) fn discard_misspelt_edits(&mut self) {
-        for (name, line) in self.settings.edits(&Policy::default()) {
-            if line.is_some_and(|line| is_misspelt(&name, &line)) {
-                self.settings.discard_edit(&name);
-            }
-        }
+    /// A start takes a misspelt value for the default, as Java does. That must not end an override, such as a required login.
+    pub(crate) fn ignore_misspelt_lines(&mut self) {
+        let lines = self.settings.file.iter();
+        let misspelt = lines.filter(|(name, line)| is_misspelt(name, line));
+        self.settings.misspelt = misspelt.map(|(name, _)| name.clone()).collect();
     }
 
     /// Reads the operator's password file and [`USERS_FILE`].
@@ -159,18 +171,21 @@ impl MemberSources {
         let last_read = saved_files::parse_last_read(&self.saved.last_read).map(|[_, users]| users);
         let passwords = self.read_passwords(saved.is_some(), last_read.as_ref())?;
         let file = saved_files::parse_users(passwords.as_deref().unwrap_or_default());
-        self.users = Layers::new(
-            Kind::User,
-            file,
-            last_read,
+        let (is_first_read, own) = (
+            last_read.is_none(),
             saved.as_deref().map(saved_files::parse_users),
         );
+        let (mut users, markers) = load(Kind::User, file, last_read, own, &self.saved.edits);
+        convert_users(&mut users, markers);
+        (self.users, self.markers[1]) = (users, markers.current);
         self.users.is_blank = passwords
             .as_ref()
             .is_some_and(|it| it.trim_ascii().is_empty());
         self.passwords = passwords;
         self.saved.users = saved;
-        self.record_last_read();
+        if is_first_read {
+            self.record_last_read();
+        }
         Ok(())
     }
 
@@ -191,11 +206,29 @@ impl MemberSources {
         }
     }
 
-    /// Lets the command that has committed `version` replace the edits that were in the files by then.
-    pub fn discard_edits_before(&mut self, policy: &Policy, version: i64) {
-        self.settings.discard_edits_before(policy, version);
-        self.users.discard_edits_before(policy, version);
-        self.record_last_read();
+    /// Takes the lines of `keys` from a later read of the files. The edits of other keys stay unread.
+    pub fn take_lines(&mut self, later: &MemberSources, keys: &BTreeSet<String>) {
+        self.configured.retain(|it| !keys.contains(&it.name));
+        let taken = later.configured.iter().filter(|it| keys.contains(&it.name));
+        self.configured.extend(taken.cloned());
+        for key in keys {
+            self.settings.take_line(&later.settings, key);
+            self.settings.misspelt.remove(key);
+        }
+    }
+
+    /// Lets the command that has committed `version` replace the edits that `later`, a new read of the files, has found.
+    pub fn discard_edits_before(&mut self, later: &MemberSources, policy: &Policy, version: i64) {
+        let [keys, users] = [&policy.settings, &policy.users].map(|entries| {
+            let changed = entries.iter().filter(|(_, it)| it.version == version);
+            BTreeSet::from_iter(changed.map(|(name, _)| name.clone()))
+        });
+        self.take_lines(later, &keys);
+        keys.iter().for_each(|key| self.settings.discard_edit(key));
+        for name in &users {
+            self.users.take_line(&later.users, name);
+            self.users.discard_edit(name);
+        }
     }
 
     /// The operator's password file.
@@ -246,7 +279,7 @@ impl MemberSources {
 
     /// The settings and the users in the operator's files.
     pub fn operator_lines(&self) -> [&Lines; 2] {
-        [&self.settings.file.lines, &self.users.file.lines]
+        [&self.settings.file, &self.users.file]
     }
 
     /// The files that the server should have.
@@ -317,7 +350,7 @@ impl MemberSources {
     pub fn saved_version(&self, policy: &Policy) -> i64 {
         policy
             .version_in(&self.saved.overrides)
-            .max(self.settings.file.marker.version_of(policy))
+            .max(self.markers[0].version_of(policy))
     }
 
     /// Whether there is a password file, even an empty one.
@@ -330,7 +363,7 @@ impl MemberSources {
         matches!(self.users.decide(name, policy), Decision::Policy(_))
     }
 
-    /// The overrides that only this member has, of the names that the policy can hold.
+    /// The local overrides, from commands and from edits, of the names that the policy can hold.
     pub fn local_changes(&self, policy: &Policy) -> PolicyEdits {
         let mut settings = self.settings.local_changes(policy);
         settings.retain(|name, _| is_replicated(name));
@@ -340,18 +373,20 @@ impl MemberSources {
         }
     }
 
-    /// The edits that are in force on this member, and that the policy must get too.
-    pub fn uncommitted_edits(&self, policy: &Policy) -> PolicyEdits {
-        let mut settings = self.settings.uncommitted_edits(policy);
-        // One of them can be invalid without the others, and would then close the members that have yet to read those.
-        if settings.keys().any(|name| is_access_setting(name)) {
-            let edits = self.settings.edits(policy).into_iter();
-            settings.extend(edits.filter(|(name, line)| is_access_setting(name) && line.is_some()));
-        }
+    /// The changed lines of the names that the policy holds. Undoing one restores the earlier state.
+    pub fn pending_edits(&self, policy: &Policy) -> PolicyEdits {
         PolicyEdits {
-            settings,
-            users: self.users.uncommitted_edits(policy),
+            settings: self.settings.pending_edits(policy),
+            users: self.users.pending_edits(policy),
         }
+    }
+
+    /// The pending edits that are no local overrides, because they change no value.
+    pub fn idle_edits(&self, policy: &Policy) -> PolicyEdits {
+        let (mut edits, local) = (self.pending_edits(policy), self.local_changes(policy));
+        (edits.settings).retain(|key, _| !local.settings.contains_key(key));
+        (edits.users).retain(|name, _| !local.users.contains_key(name));
+        edits
     }
 
     /// The operator's lines that have no effect.
@@ -369,7 +404,7 @@ impl MemberSources {
             let value = value?;
             Some(OverriddenLine {
                 explanation: explain_override(&name, &value),
-                is_stricter: is_stricter(&name, self.settings.file.get(&name)?, &value),
+                is_stricter: is_stricter(&name, self.settings.line(&name)?, &value),
                 name,
             })
         });
@@ -382,8 +417,8 @@ impl MemberSources {
         let lines = self.users.overridden(policy).into_iter().map(|(name, value)| {
             let explanation = match value {
                 Some(_) => format!(
-                    "its password in {file} has no effect, because a command has set another one. Set the same one in both, with \
-                     `zooid user passwd {name}` or `zooid passwd {file} {name}`. Deleting its lines removes the user"
+                    "its password in {file} has no effect, because a command has set another one. To keep that one, delete the \
+                     user's lines. Otherwise run `zooid user passwd {name}`"
                 ),
                 None => format!(
                     "its lines in {file} have no effect, because a command has removed it. Delete them, or run `zooid user add {name}`"
@@ -398,7 +433,7 @@ impl MemberSources {
     pub fn ignored_deletions(&self, policy: &Policy) -> Vec<Warning> {
         let settings = self.settings.ignored_deletions(policy).into_iter().map(|(name, value)| {
             let text = format!(
-                "deleting this line has no effect, because the policy has the value {}. To remove it on all members, run \
+                "deleting this line has no effect, because a run-time change has set {}. To remove it on all members, run \
                  `zooid reload --unset {name}`",
                 shown(&name, &value)
             );
@@ -406,7 +441,7 @@ impl MemberSources {
         });
         let users = self.users.ignored_deletions(policy).into_keys().map(|name| {
             let text = format!(
-                "the password file no longer has this user, but the policy keeps it. To remove it, run `zooid user remove {name}`"
+                "the password file no longer has this user, but a run-time change keeps it. To remove it, run `zooid user remove {name}`"
             );
             (format!("user {name}"), text)
         });
@@ -419,55 +454,90 @@ impl MemberSources {
         settings.chain(users).map(warning).collect()
     }
 
-    /// Describes each edit that ends a saved override, before the policy is known.
+    /// Describes each edit that replaces a saved override, before the policy is known.
     pub(crate) fn explain_edits(&self) -> impl Iterator<Item = (String, String)> {
-        self.settings
-            .edits(&Policy::default())
-            .into_iter()
-            .filter_map(|(name, line)| {
-                let saved = self
-                    .settings
-                    .saved
-                    .as_ref()?
-                    .get(&name)
-                    .filter(|it| Some(*it) != line.as_deref())?;
-                let saved = shown(&name, saved);
-                let text = match line {
-                    Some(_) => format!("this edit replaces the run-time value {saved}, on all members if the policy has it"),
-                    None => format!("deleting this line removes the run-time value {saved} on all members, unless a later warning says otherwise"),
-                };
-                Some((name, text))
-            })
+        let saved = self.settings.saved.iter().flat_map(|it| &it.lines);
+        saved.filter_map(|(name, saved)| {
+            let line = self.settings.line(name);
+            if self.settings.decide(name, &Policy::default()) != Decision::Edit || line == Some(saved) {
+                return None;
+            }
+            let saved = shown(name, saved);
+            let text = match line {
+                Some(_) => format!("this edit replaces the run-time value {saved} on this member"),
+                None => format!("deleting this line removes the run-time value {saved} on this member, unless it only repeated a command"),
+            };
+            Some((name.clone(), text))
+        })
     }
 
-    /// Saves a committed policy, and remembers the operator's files as read, except for the uncommitted edits.
+    /// Saves a committed policy, and remembers the operator's files as read.
     pub fn settle(&mut self, policy: &Policy) {
         self.settle_layers(policy);
         self.format(&policy.secret);
     }
 
     fn settle_layers(&mut self, policy: &Policy) {
-        let uncommitted = self.uncommitted_edits(policy);
-        self.settings.settle(policy, &uncommitted.settings);
-        self.users.settle(policy, &uncommitted.users);
+        self.settings.settle(policy);
+        self.users.settle(policy);
     }
 
-    /// Overrides a setting on this member. `None` returns to the operator's line.
+    /// Overrides a setting on this member.
+    ///
+    /// # Errors
+    /// The value is empty where that is no value, or the new password file is invalid.
+    pub fn set(&mut self, name: &str, value: &str, policy: &Policy) -> Result<(), String> {
+        if value.is_empty() && is_misspelt(name, value) {
+            return Err(format!(
+                "{name}: expected a value; to end its override, use --unset"
+            ));
+        }
+        self.unset.remove(name);
+        self.set_local(name, Some(value), policy)
+    }
+
+    /// Makes this member's part of an `--unset` for all: it gets the operator's line, or else `default`.
     ///
     /// # Errors
     /// The new password file is invalid.
-    pub fn set(&mut self, name: &str, value: Option<&str>, policy: &Policy) -> Result<(), String> {
+    pub fn unset(
+        &mut self,
+        name: &str,
+        default: Option<&str>,
+        policy: &Policy,
+    ) -> Result<(), String> {
+        if self.settings.line(name).is_some() {
+            self.unset.insert(name.to_owned());
+        }
+        self.set_local(name, default, policy)
+    }
+
+    /// Ends the local override of a setting, so that the policy applies, or else the operator's line.
+    ///
+    /// # Errors
+    /// The new password file is invalid.
+    pub fn end_override(&mut self, name: &str, policy: &Policy) -> Result<(), String> {
+        self.set_local(name, self.settings.held(name, policy).flatten(), policy)
+    }
+
+    fn set_local(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        policy: &Policy,
+    ) -> Result<(), String> {
         let is_password_file = name == PASSWORD_FILE_KEY;
         self.settle_layers(policy);
         self.settings.set_local(name, value);
         if is_password_file && value.is_none() {
             self.users.saved = None;
+            self.users.originals.clear();
             self.saved.users = None;
         }
         if is_password_file {
             self.passwords = self.read_passwords(false, None)?;
-            self.users.file =
-                saved_files::parse_users(self.passwords.as_deref().unwrap_or_default());
+            let file = saved_files::parse_users(self.passwords.as_deref().unwrap_or_default());
+            (self.users.file, self.markers[1]) = (file.lines, file.marker);
             self.users.is_blank = false;
         }
         self.settle(policy);
@@ -476,18 +546,39 @@ impl MemberSources {
 
     /// Whether `--unset` can only be meant for the operator's line. That includes one that release 0.1.2 has saved.
     pub fn is_only_in_file(&self, name: &str, policy: &Policy) -> bool {
-        let Some(line) = self.settings.file.get(name) else {
+        let Some(line) = self.settings.line(name) else {
             return false;
         };
-        let is_local = matches!(self.settings.decide(name, policy), Decision::Local(_))
+        let has_command = matches!(self.settings.decide(name, policy), Decision::Local(_))
+            || self.unset.contains(name)
             || name == PASSWORD_FILE_KEY && self.users.saved.is_some();
         match policy.settings.get(name) {
             Some(entry) => {
-                entry.value.as_deref() == Some(line)
-                    && self.settings.file.marker != Marker::default()
+                entry.value.as_deref() == Some(line) && self.markers[0] != Marker::default()
             }
-            None => !is_local,
+            None => !has_command,
         }
+    }
+
+    /// The default with which `--unset` overrides the operator's line, for the first time or again.
+    ///
+    /// A line that is read-only belongs to a tool, so the command leaves it in force.
+    pub fn default_for_unset(&self, name: &str, policy: &Policy) -> Option<&'static str> {
+        let line = self.configured.iter().find(|it| it.name == name)?;
+        let default = default_override(name)?;
+        let applies = match policy.settings.get(name) {
+            _ if self.is_only_in_file(name, policy) => {
+                matches!(&line.origin, ValueOrigin::File { path, .. } if os::is_writable(path))
+            }
+            Some(entry) => {
+                entry.is_edit && entry.value.as_deref() == Some(default) && line.text != default
+            }
+            None => {
+                self.unset.contains(name)
+                    && self.settings.decide(name, policy) == Decision::Local(Some(default))
+            }
+        };
+        applies.then_some(default)
     }
 
     /// Overrides a user on this member. `seed` gives a first user the same decoy on all members.
@@ -517,15 +608,42 @@ impl MemberSources {
             .map(|users| saved_files::format_users(users, earlier, seed));
         let MarkedLines { lines, marker } = self.settings.saved.clone().unwrap_or_default();
         self.saved.overrides = saved_files::with_marker(&self.overrides_with(lines), marker);
+        self.saved.edits = edits_file::format([&self.settings, &self.users], &self.unset);
         self.record_last_read();
     }
 
     fn record_last_read(&mut self) {
-        if !self.saved.overrides.is_empty() {
-            self.saved.last_read =
-                saved_files::format_last_read([&self.settings.last_read, &self.users.last_read]);
+        if self.saved.overrides.is_empty() {
+            return;
         }
+        let read = |layers: &Layers, marker| LastRead {
+            fingerprints: layers.last_read.clone(),
+            marker,
+        };
+        let all = [
+            read(&self.settings, self.markers[0]),
+            read(&self.users, self.markers[1]),
+        ];
+        self.saved.last_read =
+            saved_files::format_last_read(all, Marker::of(&self.saved.overrides).id);
     }
+}
+
+/// Combines an operator's file with what the server has saved about it.
+fn load(
+    kind: Kind,
+    file: MarkedLines,
+    last_read: Option<LastRead>,
+    saved: Option<MarkedLines>,
+    edits: &[u8],
+) -> (Layers, FileMarkers) {
+    let markers = FileMarkers {
+        current: file.marker,
+        last_read: last_read.as_ref().map(|it| it.marker),
+    };
+    let mut layers = Layers::new(kind, file.lines, last_read.map(|it| it.fingerprints), saved);
+    edits_file::read_originals(edits, &mut layers);
+    (layers, markers)
 }
 
 /// It has password hashes.
@@ -541,7 +659,7 @@ impl fmt::Debug for MemberSources {
 pub fn password_text_under(policy: &Policy, passwords: Option<&[u8]>) -> Option<Vec<u8>> {
     let file = saved_files::parse_users(passwords.unwrap_or_default());
     password_text(
-        &Layers::new(Kind::User, file, None, None),
+        &Layers::new(Kind::User, file.lines, None, None),
         policy,
         [passwords, None],
     )

@@ -60,7 +60,7 @@ pub struct PolicyEntry {
     pub version: i64,
     /// `None` after a removal, which outdated files must still learn of.
     pub value: Option<String>,
-    /// Whether it came from an operator's file, so that deleting the line there removes a setting.
+    /// Whether it stands for the operator's line: an adopted edit, or the default that `--unset` has put in its place.
     pub is_edit: bool,
     /// Only members that run release 0.1.2 supply and read these fingerprints of their own lines.
     pub hints_for_0_1_2: BTreeSet<i64>,
@@ -95,7 +95,7 @@ pub(crate) fn is_login_setting(name: &str) -> bool {
 }
 
 /// Whether a reloadable setting decides who has access.
-pub(crate) fn is_access_setting(name: &str) -> bool {
+pub fn is_access_setting(name: &str) -> bool {
     is_login_setting(name)
         || [Key::ApiAccess, Key::Administrators, Key::SecretPasswords]
             .map(|key| key.spec().name)
@@ -103,7 +103,7 @@ pub(crate) fn is_access_setting(name: &str) -> bool {
 }
 
 /// Whether the operator's `line` would refuse a client that the other value of this setting admits.
-pub(crate) fn is_stricter(name: &str, line: &str, in_force: &str) -> bool {
+pub fn is_stricter(name: &str, line: &str, in_force: &str) -> bool {
     let is_on = |value: &str| value.eq_ignore_ascii_case("true");
     let has_more = || {
         listed(in_force)

@@ -1,7 +1,10 @@
 //! Decides the value of each reloadable setting and of each user, without I/O.
 //!
 //! A local override precedes the policy, which precedes the operator's file. The last change of a name wins: the
-//! server's own files have the version of the policy that they include, and a later entry replaces an override or an edit.
+//! server's own files have the version of the policy that they include, and a later entry ends a local override.
+//!
+//! An edit of a name that the policy holds is a local override too. It is *pending* until the policy changes that name,
+//! and until then the member remembers the [`Original`] state to which an undo returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +15,9 @@ pub type Lines = BTreeMap<String, String>;
 
 /// New values by name. `None` removes one.
 pub type Changes = BTreeMap<String, Option<String>>;
+
+/// The fingerprints of lines, by name.
+pub(crate) type Fingerprints = BTreeMap<String, u64>;
 
 /// The two kinds of names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,13 +42,13 @@ pub(crate) struct MarkedLines {
     pub(crate) marker: Marker,
 }
 
-/// What a member remembers of an operator's file, to recognise an edit.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct LastRead {
-    pub(crate) fingerprints: BTreeMap<String, u64>,
-    pub(crate) marker: Marker,
-    /// The ID of the policy under which the file was read, or 0.
-    pub(crate) policy_id: i64,
+/// The state of a name before its pending edits.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Original {
+    /// The fingerprint of the operator's line.
+    pub(crate) line: Option<u64>,
+    /// The value in the server's own file.
+    pub(crate) saved: Option<String>,
 }
 
 /// Where the value of a name comes from. `None` is a removal.
@@ -50,7 +56,7 @@ pub(crate) struct LastRead {
 pub(crate) enum Decision<'a> {
     /// The operator's file, because the line was edited.
     Edit,
-    /// A change that only this member has.
+    /// A command that only this member has.
     Local(Option<&'a str>),
     Policy(Option<&'a str>),
     /// The operator's file, because nothing overrides it.
@@ -61,13 +67,18 @@ pub(crate) enum Decision<'a> {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Layers {
     pub(crate) kind: Kind,
-    /// The operator's lines. They have a marker only if release 0.1.2 has saved the policy among them.
-    pub(crate) file: MarkedLines,
-    pub(crate) last_read: LastRead,
+    /// The operator's lines.
+    pub(crate) file: Lines,
+    /// Those lines when the server last saved its own files.
+    pub(crate) last_read: Fingerprints,
+    /// The server's own file: the overrides in force, or all users.
+    pub(crate) saved: Option<MarkedLines>,
+    /// The names with a pending edit, which `last_read` and `saved` already include.
+    pub(crate) originals: BTreeMap<String, Original>,
     /// Whether `file` has no content at all, as while a tool writes it or after one has failed.
     pub(crate) is_blank: bool,
-    /// The server's own file: the policy's and the local values of settings, or all users.
-    pub(crate) saved: Option<MarkedLines>,
+    /// The lines that a start takes for the default, as Java does.
+    pub(crate) misspelt: BTreeSet<String>,
 }
 
 impl Marker {
@@ -91,112 +102,86 @@ impl Layers {
     /// A file without `last_read` is read for the first time, so none of its lines is an edit.
     pub(crate) fn new(
         kind: Kind,
-        file: MarkedLines,
-        last_read: Option<LastRead>,
+        file: Lines,
+        last_read: Option<Fingerprints>,
         saved: Option<MarkedLines>,
     ) -> Layers {
-        let last_read = last_read.unwrap_or_else(|| LastRead {
-            fingerprints: (file.lines.iter())
-                .map(|(name, value)| (name.clone(), kind.fingerprint(value)))
-                .collect(),
-            marker: file.marker,
-            policy_id: 0,
-        });
         Layers {
             kind,
+            last_read: last_read.unwrap_or_else(|| kind.fingerprints(&file)),
             file,
-            last_read,
-            is_blank: false,
             saved,
+            originals: BTreeMap::new(),
+            is_blank: false,
+            misspelt: BTreeSet::new(),
         }
     }
 
     /// Decides where the value of `name` comes from.
     pub(crate) fn decide<'a>(&'a self, name: &str, policy: &'a Policy) -> Decision<'a> {
-        // Nothing shows whether an edit is later than a change that the member has missed, so that change wins.
-        let included = self
-            .saved
-            .as_ref()
-            .map_or(0, |it| it.marker.version_of(policy));
-        if self.is_edited(name, policy) && self.changed_at(name, policy) <= included {
-            return Decision::Edit;
+        if self.includes_last_change(name, policy) {
+            let is_deleted = !self.file.contains_key(name);
+            if self.is_changed(name, policy) && (!is_deleted || self.was_in_force(name, policy)) {
+                return Decision::Edit;
+            }
+            if let Some(value) = self.local(name, policy) {
+                return Decision::Local(value);
+            }
         }
-        self.decide_without_edit(name, policy)
+        self.held(name, policy)
+            .map_or(Decision::File, Decision::Policy)
     }
 
-    fn decide_without_edit<'a>(&'a self, name: &str, policy: &'a Policy) -> Decision<'a> {
-        match (self.local(name, policy), self.held(name, policy)) {
-            (Some(value), _) => Decision::Local(value),
-            (None, Some(value)) => Decision::Policy(value),
-            (None, None) => Decision::File,
-        }
-    }
-
-    fn is_edited(&self, name: &str, policy: &Policy) -> bool {
-        let (line, last_read) = (
-            self.fingerprint(self.file.get(name)),
-            self.last_read.fingerprints.get(name).copied(),
-        );
-        // Release 0.1.2 changes the marker when it writes the file, and a tool that regenerates the file drops it. The
-        // lines that either adds or removes are then those of the policy, not the operator's.
-        let is_rewritten = self.file.marker != self.last_read.marker;
-        // A host that joins may have run another server before. For this policy, its file is new.
-        let is_new = self.last_read.policy_id != policy.id;
-        let is_held = self.held(name, policy).is_some();
-        if line == last_read || is_held && (is_rewritten || is_new || self.is_blank) {
-            return false;
-        }
-        if self.kind == Kind::User {
-            return true;
-        }
-        !is_rewritten && (line.is_some() || self.has_set_value(name, policy))
-    }
-
-    /// Whether the setting in force came from the line that was last read. Only then does deleting that line unset it.
-    fn has_set_value(&self, name: &str, policy: &Policy) -> bool {
-        let saved = self.fingerprint(self.saved.as_ref().and_then(|it| it.get(name)));
-        let is_overridden =
-            saved.is_some() && saved != self.last_read.fingerprints.get(name).copied();
+    /// Whether the member has saved the policy's last change of `name`. Only then is a change of its own the later one.
+    fn includes_last_change(&self, name: &str, policy: &Policy) -> bool {
+        let included = (self.saved.as_ref()).map_or(0, |it| it.marker.version_of(policy));
         let entry = self.entries(policy).get(name);
-        // Deleting a copy of a command's value undoes a canary, unless it is meant to revoke an access.
-        let is_command = (entry.filter(|it| !it.is_edit))
-            .and_then(|it| it.value.as_deref())
-            .is_some_and(|value| !is_stricter_without(name, value));
-        // Release 0.1.2 has saved its commands as lines of the file.
-        !is_overridden && (!is_command || self.file.marker != Marker::default())
+        entry.is_none_or(|it| it.version <= included)
     }
 
-    /// The values that stay in force, although a line with the same value has just been deleted.
-    pub(crate) fn ignored_deletions(&self, policy: &Policy) -> Lines {
-        self.select(policy, |name| {
-            let last_read = *self.last_read.fingerprints.get(name)?;
-            let value = self.value(name, policy)?;
-            (self.file.get(name).is_none() && self.kind.fingerprint(value) == last_read)
-                .then(|| value.to_owned())
-        })
+    fn is_changed(&self, name: &str, policy: &Policy) -> bool {
+        self.read(name, policy) != self.original(name).0
     }
 
-    /// The local override of `name`: a saved value that differs from what was saved for the policy or the file.
-    fn local<'a>(&'a self, name: &str, policy: &Policy) -> Option<Option<&'a str>> {
-        let held = self.held(name, policy);
-        let is_current =
-            |it: &&MarkedLines| it.marker.version_of(policy) >= self.changed_at(name, policy);
-        let written_by_0_1_2 = Some(&self.file).filter(|_| held.is_some());
-        let value = self
-            .saved
-            .iter()
-            .chain(written_by_0_1_2)
-            .find(is_current)?
-            .get(name);
-        // After a rollback, that release moves each setting that it changes from the server's file to the operator's.
-        let moved = written_by_0_1_2.filter(|it| self.kind == Kind::Setting && is_current(it));
-        let value = value.or_else(|| moved?.get(name));
-        let expected = match (held, self.kind) {
-            (Some(value), _) => self.fingerprint(value),
-            (None, Kind::Setting) => None,
-            (None, Kind::User) => self.last_read.fingerprints.get(name).copied(),
+    /// The fingerprint of the operator's line. A damaged file counts as unchanged.
+    fn read(&self, name: &str, policy: &Policy) -> Option<u64> {
+        if self.misspelt.contains(name) || self.is_blank && self.held(name, policy).is_some() {
+            return self.original(name).0;
+        }
+        self.fingerprint(self.line(name))
+    }
+
+    /// The fingerprint of the line and the saved value, before any pending edit.
+    fn original(&self, name: &str) -> (Option<u64>, Option<&str>) {
+        match self.originals.get(name) {
+            Some(it) => (it.line, it.saved.as_deref()),
+            None => (self.last_read.get(name).copied(), self.saved_value(name)),
+        }
+    }
+
+    /// Whether the original line provided the value.
+    fn was_in_force(&self, name: &str, policy: &Policy) -> bool {
+        let (line, saved) = self.original(name);
+        // A line that repeats a command's setting is only a copy, unless its deletion would revoke an access.
+        let is_copy = self.kind == Kind::Setting
+            && self.entries(policy).get(name).is_some_and(|it| {
+                let value = it.value.as_deref();
+                !it.is_edit && value.is_some_and(|value| !is_stricter_without(name, value))
+            });
+        self.fingerprint(saved) == line && !is_copy
+    }
+
+    /// A command's local override: a saved value that differs from what was saved for the policy or the file.
+    fn local(&self, name: &str, policy: &Policy) -> Option<Option<&str>> {
+        self.saved.as_ref()?;
+        let (line, saved) = self.original(name);
+        let may_copy_line = self.kind == Kind::User || self.originals.contains_key(name);
+        let expected = match self.held(name, policy) {
+            Some(value) => self.fingerprint(value),
+            None if may_copy_line => line,
+            None => None,
         };
-        (self.fingerprint(value) != expected).then_some(value)
+        (self.fingerprint(saved) != expected).then_some(saved)
     }
 
     /// The policy's value of `name`, if that overrides the file.
@@ -205,15 +190,20 @@ impl Layers {
         (value.is_some() || self.kind == Kind::User).then_some(value)
     }
 
-    /// The value in force.
-    pub(crate) fn value<'a>(&'a self, name: &str, policy: &'a Policy) -> Option<&'a str> {
-        self.value_of(name, self.decide(name, policy))
+    /// The operator's line.
+    pub(crate) fn line(&self, name: &str) -> Option<&str> {
+        self.file.get(name).map(String::as_str)
     }
 
-    fn value_of<'a>(&'a self, name: &str, decision: Decision<'a>) -> Option<&'a str> {
-        match (decision, self.kind) {
+    pub(crate) fn saved_value(&self, name: &str) -> Option<&str> {
+        self.saved.as_ref()?.get(name)
+    }
+
+    /// The value in force.
+    pub(crate) fn value<'a>(&'a self, name: &str, policy: &'a Policy) -> Option<&'a str> {
+        match (self.decide(name, policy), self.kind) {
             (Decision::Edit | Decision::File, _) | (Decision::Local(None), Kind::Setting) => {
-                self.file.get(name)
+                self.line(name)
             }
             (Decision::Local(value) | Decision::Policy(value), _) => value,
         }
@@ -235,58 +225,66 @@ impl Layers {
     /// The values that are in force instead of the operator's lines.
     pub(crate) fn overridden(&self, policy: &Policy) -> Changes {
         self.select(policy, |name| {
-            let line = self.file.get(name)?;
-            let value = self.value(name, policy);
+            let (line, value) = (self.line(name)?, self.value(name, policy));
             (self.fingerprint(value) != self.fingerprint(Some(line)))
                 .then(|| value.map(str::to_owned))
         })
     }
 
-    pub(crate) fn local_changes(&self, policy: &Policy) -> Changes {
-        self.select(policy, |name| match self.decide(name, policy) {
-            Decision::Local(value) => Some(value.map(str::to_owned)),
-            _ => None,
-        })
-    }
-
-    pub(crate) fn edits(&self, policy: &Policy) -> Changes {
+    /// The values that stay in force, although their lines have just been deleted.
+    pub(crate) fn ignored_deletions(&self, policy: &Policy) -> Lines {
         self.select(policy, |name| {
-            (self.decide(name, policy) == Decision::Edit)
-                .then(|| self.file.get(name).map(str::to_owned))
+            let (line, value) = (*self.last_read.get(name)?, self.value(name, policy)?);
+            // Deleting an overridden setting is the usual way to keep the override, but deleting a user may be a revocation.
+            let is_surprising = self.kind == Kind::User || self.kind.fingerprint(value) == line;
+            (self.line(name).is_none() && is_surprising).then(|| value.to_owned())
         })
     }
 
-    /// The edits of names for which the policy has another value.
-    pub(crate) fn uncommitted_edits(&self, policy: &Policy) -> Changes {
-        let mut edits = self.edits(policy);
-        edits.retain(|name, line| {
-            let held = self.held(name, policy);
-            held.is_some_and(|value| self.fingerprint(value) != self.fingerprint(line.as_deref()))
-        });
-        edits
+    /// The local overrides, from commands and from edits.
+    pub(crate) fn local_changes(&self, policy: &Policy) -> Changes {
+        self.select(policy, |name| {
+            let value = match self.decide(name, policy) {
+                Decision::Local(value) => value,
+                Decision::Edit => {
+                    let (held, line) = (self.held(name, policy)?, self.line(name));
+                    (self.fingerprint(held) != self.fingerprint(line)).then_some(line)?
+                }
+                Decision::Policy(_) | Decision::File => return None,
+            };
+            Some(value.map(str::to_owned))
+        })
     }
 
-    /// Saves a committed policy, and remembers the file as read, except for the `uncommitted` edits. No value changes.
-    pub(crate) fn settle(&mut self, policy: &Policy, uncommitted: &Changes) {
+    /// The changed lines of the names that the policy holds, whether or not they change a value.
+    pub(crate) fn pending_edits(&self, policy: &Policy) -> Changes {
+        self.select(policy, |name| {
+            let is_pending = self.held(name, policy).is_some()
+                && self.includes_last_change(name, policy)
+                && self.is_changed(name, policy);
+            is_pending.then(|| self.line(name).map(str::to_owned))
+        })
+    }
+
+    /// Saves the values in force under a committed policy, and remembers the file as read. No value changes.
+    pub(crate) fn settle(&mut self, policy: &Policy) {
         let lines = self.select(policy, |name| {
-            let decision = match uncommitted.contains_key(name) {
-                true => self.decide_without_edit(name, policy),
-                false => self.decide(name, policy),
-            };
-            let value = match (self.kind, decision) {
-                (Kind::User, _) => self.value_of(name, decision),
-                (Kind::Setting, Decision::Local(value)) => value,
-                (Kind::Setting, _) => self.held(name, policy).flatten(),
+            let value = match (self.kind, self.decide(name, policy)) {
+                (Kind::User, _) => self.value(name, policy),
+                (_, Decision::Local(value) | Decision::Policy(value)) => value,
+                // Without the line, the saved file would stand for a removal from the policy.
+                (_, Decision::Edit) => self.held(name, policy).and(self.line(name)),
+                (_, Decision::File) => None,
             };
             value.map(str::to_owned)
         });
-        let stays_unread = |name: &str| {
-            uncommitted.contains_key(name) || self.is_blank && self.held(name, policy).is_some()
-        };
-        let fingerprints = self.select(policy, |name| match stays_unread(name) {
-            true => self.last_read.fingerprints.get(name).copied(),
-            false => self.fingerprint(self.file.get(name)),
+        let last_read = self.select(policy, |name| self.read(name, policy));
+        let originals = self.pending_edits(policy).into_keys().map(|name| {
+            let (line, saved) = self.original(&name);
+            let saved = saved.map(str::to_owned);
+            (name, Original { line, saved })
         });
+        (self.originals, self.last_read) = (originals.collect(), last_read);
         if self.saved.is_some() || !self.entries(policy).is_empty() {
             let old = self.saved.as_ref().map(|it| it.marker).unwrap_or_default();
             // The tree is behind the files after a wipe or an exact restore.
@@ -299,49 +297,34 @@ impl Layers {
             };
             self.saved = Some(MarkedLines { lines, marker });
         }
-        let policy_id = if policy.exists() {
-            policy.id
-        } else {
-            self.last_read.policy_id
-        };
-        self.last_read = LastRead {
-            fingerprints,
-            marker: self.file.marker,
-            policy_id,
-        };
     }
 
     /// Overrides `name` on this member, which also ends an edit of it. The layers must be [settled](Layers::settle).
     pub(crate) fn set_local(&mut self, name: &str, value: Option<&str>) {
         self.discard_edit(name);
         let saved = self.saved.get_or_insert_with(|| MarkedLines {
-            lines: self.file.lines.clone(),
+            lines: self.file.clone(),
             marker: Marker::default(),
         });
         set(&mut saved.lines, name, value.map(str::to_owned));
     }
 
-    /// Remembers the line of `name` as read, so that it changes nothing.
+    /// Remembers the line of `name` as read, so that it changes nothing and cannot be undone.
     pub(crate) fn discard_edit(&mut self, name: &str) {
-        let line = self.fingerprint(self.file.get(name));
-        set(&mut self.last_read.fingerprints, name, line);
+        let line = self.fingerprint(self.line(name));
+        set(&mut self.last_read, name, line);
+        self.originals.remove(name);
     }
 
-    /// Discards the edits of the names that this version of the policy has changed.
-    pub(crate) fn discard_edits_before(&mut self, policy: &Policy, version: i64) {
-        for (name, _) in self
-            .entries(policy)
-            .iter()
-            .filter(|(_, it)| it.version == version)
-        {
-            self.discard_edit(name);
-        }
+    /// Takes the line of `name` from a later read of the file.
+    pub(crate) fn take_line(&mut self, later: &Layers, name: &str) {
+        set(&mut self.file, name, later.file.get(name).cloned());
     }
 
     /// Maps each name that any layer has.
     fn select<T>(&self, policy: &Policy, map: impl Fn(&str) -> Option<T>) -> BTreeMap<String, T> {
-        let mut names = BTreeSet::from_iter(self.file.lines.keys());
-        names.extend(self.last_read.fingerprints.keys());
+        let mut names = BTreeSet::from_iter(self.file.keys());
+        names.extend(self.last_read.keys().chain(self.originals.keys()));
         names.extend(self.saved.iter().flat_map(|it| it.lines.keys()));
         names.extend(self.entries(policy).keys());
         let mapped = names
@@ -357,11 +340,7 @@ impl Layers {
         }
     }
 
-    fn changed_at(&self, name: &str, policy: &Policy) -> i64 {
-        self.entries(policy).get(name).map_or(0, |it| it.version)
-    }
-
-    fn fingerprint(&self, value: Option<&str>) -> Option<u64> {
+    pub(crate) fn fingerprint(&self, value: Option<&str>) -> Option<u64> {
         value.map(|value| self.kind.fingerprint(value))
     }
 }
@@ -375,6 +354,12 @@ impl Kind {
         };
         let mix = |hash, byte| zooid_proto::random::mix(hash ^ u64::from(byte));
         value.bytes().fold(0, mix)
+    }
+
+    pub(crate) fn fingerprints(self, lines: &Lines) -> Fingerprints {
+        let all = lines.iter();
+        all.map(|(name, value)| (name.clone(), self.fingerprint(value)))
+            .collect()
     }
 }
 

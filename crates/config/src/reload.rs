@@ -120,6 +120,17 @@ impl ActiveValues {
         text: Option<Vec<u8>>,
         overrides: &[u8],
     ) -> Result<ReloadedConfig, ConfigError> {
+        self.reload_keys(running, text, overrides, &|_| true)
+    }
+
+    /// Like [`ActiveValues::reload`], for the keys that `is_selected` accepts.
+    pub(crate) fn reload_keys(
+        &self,
+        running: &Config,
+        text: Option<Vec<u8>>,
+        overrides: &[u8],
+        is_selected: &dyn Fn(&str) -> bool,
+    ) -> Result<ReloadedConfig, ConfigError> {
         let sources = ConfigSources {
             text,
             ..self.sources.clone()
@@ -128,7 +139,8 @@ impl ActiveValues {
         let (new, stored) = valid((gathered.values, gathered.config))?;
         let (mut merged, mut changes) = (self.values.clone(), Vec::new());
         let all = self.values.all().chain(new.all());
-        let honoured = all.filter(|(spec, _)| spec.class == SupportLevel::Honoured);
+        let honoured =
+            all.filter(|(spec, it)| spec.class == SupportLevel::Honoured && is_selected(&it.name));
         for (key, name) in BTreeSet::from_iter(honoured.map(|(spec, it)| (spec.key, &it.name))) {
             let [old_text, new_text] =
                 [&self.values, &new].map(|it| it.value_named(key, name).map(|it| &it.text));

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::keys::Key;
 use crate::lookup;
+use crate::misspelling::is_misspelt;
 use crate::problem::{ValueOrigin, WarningSeverity};
 use crate::properties::Entry;
 use crate::rewrite::{natural_lines, with_setting};
@@ -125,13 +126,29 @@ pub(crate) fn shown(name: &str, value: &str) -> String {
     lookup::find(name).map_or_else(|| value.to_owned(), |spec| display_value(spec, value))
 }
 
+/// The override that gives a setting its default despite a line. It is empty where no value says the same.
+///
+/// Returns `None` if earlier releases would not start with that override.
+pub(crate) fn default_override(name: &str) -> Option<&'static str> {
+    let spec = lookup::find(name)?;
+    match spec.key {
+        Key::AuthProvider | Key::SaslPasswordFile => None,
+        Key::ApiAccess => Some(""),
+        _ => Some(spec.default),
+    }
+}
+
 /// Says why the operator's line of `name` has no effect, and how it applies again.
 pub(crate) fn explain_override(name: &str, in_force: &str) -> String {
-    format!(
+    let mut text = format!(
         "has no effect, because a run-time change has set {name}={}. To keep that value, delete or correct this line. To \
          use this line, run `zooid reload --unset {name}`",
         shown(name, in_force)
-    )
+    );
+    if default_override(name) == Some(in_force) {
+        text += ", or --set its value if that command has set this default";
+    }
+    text
 }
 
 /// Adds the content of [`OVERRIDES_FILE`], which takes precedence over the sources added so far.
@@ -152,7 +169,12 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
             let (origin, text) = (weaker.origin.clone(), explain_override(&key, &value));
             values.warn(WarningSeverity::Warning, Some(&origin), Some(&key), text);
         }
-        values.add_file_entry(key, value, origin);
+        // An empty value that would be invalid stands for a computed default.
+        if value.is_empty() && default_override(&key) == Some("") && is_misspelt(&key, "") {
+            values.copy_from(&Values::default(), spec.key, &key);
+        } else {
+            values.add_file_entry(key, value, origin);
+        }
     }
 }
 

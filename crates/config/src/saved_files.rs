@@ -10,7 +10,7 @@ use std::path::Path;
 use zooid_proto::text::decode_lossy;
 
 use crate::policy::Policy;
-use crate::precedence::{LastRead, Lines, MarkedLines, Marker};
+use crate::precedence::{Fingerprints, Lines, MarkedLines, Marker};
 use crate::properties;
 use crate::reloadable::{is_users_file, override_lines, with_override, without_bom};
 use crate::rewrite::{natural_lines, with_setting};
@@ -46,6 +46,15 @@ pub struct SavedFiles {
     pub users: Option<Vec<u8>>,
     /// Empty while nothing overrides the operator's files.
     pub last_read: Vec<u8>,
+    /// Empty unless an edit is pending, or a setting was unset on this member.
+    pub edits: Vec<u8>,
+}
+
+/// What a member remembers of an operator's file, to recognise an edit.
+#[derive(Clone, Default)]
+pub(crate) struct LastRead {
+    pub(crate) fingerprints: Fingerprints,
+    pub(crate) marker: Marker,
 }
 
 impl Marker {
@@ -217,9 +226,7 @@ pub(crate) fn parse_last_read(text: &[u8]) -> Option<[LastRead; 2]> {
         let (number, name) = fields.split_once(' ').unwrap_or((fields, ""));
         let value = u64::from_str_radix(number, 16).ok()?;
         match kind {
-            "policy" => {
-                (settings.policy_id, users.policy_id) = (value.cast_signed(), value.cast_signed())
-            }
+            "policy" => {}
             "setting" => drop(settings.fingerprints.insert(name.to_owned(), value)),
             "user" => drop(users.fingerprints.insert(name.to_owned(), value)),
             "setting-marker" => settings.marker = Marker::parse((number, name))?,
@@ -230,17 +237,11 @@ pub(crate) fn parse_last_read(text: &[u8]) -> Option<[LastRead; 2]> {
     Some([settings, users])
 }
 
-pub(crate) fn format_last_read([settings, users]: [&LastRead; 2]) -> Vec<u8> {
-    let mut text = format!("{LAST_READ_HEADER}policy {:x}\n", settings.policy_id);
-    for (
-        kind,
-        LastRead {
-            fingerprints,
-            marker,
-            ..
-        },
-    ) in [("setting", settings), ("user", users)]
-    {
+/// Only release 0.1.3 reads `policy_id`.
+pub(crate) fn format_last_read([settings, users]: [LastRead; 2], policy_id: i64) -> Vec<u8> {
+    let mut text = format!("{LAST_READ_HEADER}policy {policy_id:x}\n");
+    for (kind, read) in [("setting", settings), ("user", users)] {
+        let (fingerprints, marker) = (read.fingerprints, read.marker);
         let _ = writeln!(text, "{kind}-marker {:x} {}", marker.id, marker.version);
         // The policy holds no name with a line break.
         for (name, fingerprint) in fingerprints

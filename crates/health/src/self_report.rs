@@ -93,6 +93,8 @@ pub struct AccessReport {
     pub stricter: Vec<String>,
     /// The fingerprints of the changes that are not in the policy, by setting or for all `users`.
     pub local_changes: BTreeMap<String, u32>,
+    /// Likewise, of the edited lines that change no value.
+    pub idle_edits: BTreeMap<String, u32>,
     /// Whether Apache ZooKeeper would have other access rules with its files.
     pub differs_under_java: bool,
     /// For an administrator: each rule, without secrets.

@@ -75,6 +75,10 @@ pub mod reload {
         reload.changes_policy()
     }
 
+    pub fn lifted_rules(reload: &Reload) -> Vec<&str> {
+        reload.lifted_rules().into_iter().collect()
+    }
+
     pub fn reaches_skipped(reload: &Reload) -> bool {
         reload.reaches_skipped()
     }

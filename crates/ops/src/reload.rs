@@ -7,9 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use zooid_config::internal::{SECRET_PASSWORDS_KEY, is_replicated};
+use zooid_config::internal::{SECRET_PASSWORDS_KEY, is_replicated, is_stricter};
 use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
-use zooid_runtime::internal::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers, policy_plan};
+use zooid_runtime::internal::{
+    AcceptPolicy, CommitPolicy, FinishReload, ListUsers, PolicyPlan, policy_plan,
+    unset_only_overrides, unset_to_default,
+};
 pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit, enable};
 
 use crate::administrator::{Administrator, CallError, Member};
@@ -30,6 +33,8 @@ pub enum Scope {
 /// A reload that its members have validated.
 pub struct Reload {
     edits: Edits,
+    /// The keys that the caller has unset, if `edits` has another form of that.
+    unset: Vec<String>,
     scope: Scope,
     /// Whether a member runs a server that cannot reload.
     has_older: bool,
@@ -47,6 +52,20 @@ impl Reload {
     /// # Errors
     /// A member in the scope is unavailable, or refuses the configuration.
     pub async fn plan(admin: &Administrator, edits: Edits, scope: Scope) -> anyhow::Result<Reload> {
+        let reload = Reload::plan_as_given(admin, edits, scope).await?;
+        let Some(edits) = reload.resolve_unset()? else {
+            return Ok(reload);
+        };
+        let mut resolved = Reload::plan_as_given(admin, edits, scope).await?;
+        resolved.unset = reload.keys_to_unset().cloned().collect();
+        Ok(resolved)
+    }
+
+    async fn plan_as_given(
+        admin: &Administrator,
+        edits: Edits,
+        scope: Scope,
+    ) -> anyhow::Result<Reload> {
         let request = PlanReload::new(&edits);
         let replies = if scope == Scope::Local {
             let member = admin.local_member();
@@ -83,7 +102,6 @@ impl Reload {
         }
         plans.sort_by_key(|(member, _)| member.id);
         plans.dedup_by(|(a, _), (b, _)| a.id.is_some() && a.id == b.id);
-        check_unset(&edits, &plans)?;
         // The membership decides: discovery can miss a member, and a context can list a removed one.
         let missing = without_plan(&plans);
         let is_ensemble = scope != Scope::Local && plans[0].1.id.is_some();
@@ -106,6 +124,7 @@ impl Reload {
         }
         let mut reload = Reload {
             edits,
+            unset: Vec::new(),
             scope,
             has_older,
             unconfirmed,
@@ -121,6 +140,62 @@ impl Reload {
         }
         reload.skipped.extend(removed);
         Ok(reload)
+    }
+
+    fn keys_to_unset(&self) -> impl Iterator<Item = &String> {
+        let all = self.edits.settings.iter();
+        all.filter(|(_, value)| value.is_none()).map(|(key, _)| key)
+    }
+
+    /// Returns other edits if an `--unset` must do something else than return to the files. Only the plans show that.
+    fn resolve_unset(&self) -> anyhow::Result<Option<Edits>> {
+        let plans = Vec::from_iter(self.plans.iter().map(|(_, plan)| policy_plan(plan)));
+        let is_supported = (plans.iter()).all(|it| it.is_some_and(|it| it.defaults.is_some()));
+        let (mut edits, mut is_changed) = (self.edits.clone(), false);
+        for key in self.keys_to_unset() {
+            if is_supported && self.is_one_member() {
+                unset_only_overrides(&mut edits);
+                return Ok(Some(edits));
+            }
+            let is_only_in_file = |plan: &PolicyPlan| plan.only_in_file.contains(key);
+            let default_of = |plan: &PolicyPlan| plan.defaults.as_ref()?.get(key).cloned();
+            let default = if plans.iter().all(|it| it.is_some_and(is_only_in_file)) {
+                let defaults =
+                    Option::<Vec<_>>::from_iter(plans.iter().map(|it| default_of((*it)?)));
+                Some(defaults.and_then(|mut all| all.pop()).with_context(|| {
+                    format!(
+                        "nothing was changed: --unset returns to the configuration, which sets {key}. Remove {key} there and run \
+                         `zooid reload`, or override it with --set"
+                    )
+                })?)
+            } else {
+                // A repeated command keeps the default that it has set.
+                let mut overriding = plans.iter().flatten().filter(|it| !is_only_in_file(it));
+                overriding.find_map(|it| default_of(it))
+            };
+            if let Some(default) = default.filter(|_| is_supported) {
+                unset_to_default(&mut edits, key, &default);
+                is_changed = true;
+            }
+        }
+        Ok(is_changed.then_some(edits))
+    }
+
+    /// The keys whose default would admit clients that the value in force refuses.
+    pub(crate) fn lifted_rules(&self) -> BTreeSet<&str> {
+        let changes = self.plans.iter().flat_map(|(_, plan)| &plan.changes);
+        let lifted = changes.filter(|Change { key, old, .. }| {
+            let default = self.edits.settings.get(key).and_then(Option::as_deref);
+            let values = old.as_deref().zip(default);
+            self.unset.contains(key)
+                && values.is_some_and(|(old, default)| is_stricter(key, old, default))
+        });
+        lifted.map(|it| it.key.as_str()).collect()
+    }
+
+    /// Whether it changes one member of an ensemble. A standalone server is its own ensemble.
+    fn is_one_member(&self) -> bool {
+        self.scope == Scope::Local && self.plans[0].1.id.is_some()
     }
 
     fn enables_secret_passwords(&self) -> bool {
@@ -144,7 +219,7 @@ impl Reload {
     pub(crate) fn changes_policy(&self) -> bool {
         let is_shared =
             self.edits.user.is_some() || self.edits.settings.keys().any(|key| is_replicated(key));
-        is_shared && (self.scope != Scope::Local || self.plans[0].1.id.is_none())
+        is_shared && !self.is_one_member()
     }
 
     /// Whether the members that are down get all edits when they return.
@@ -369,20 +444,6 @@ pub(crate) async fn users(
         (name.clone(), source)
     });
     Ok((users.collect(), failures))
-}
-
-/// Refuses to unset a key that every member has only in its configuration.
-fn check_unset(edits: &Edits, plans: &[(Member, Plan)]) -> anyhow::Result<()> {
-    for key in edits.settings.keys() {
-        let is_only_in_file =
-            |plan| policy_plan(plan).is_some_and(|it| it.only_in_file.contains(key));
-        ensure!(
-            !plans.iter().all(|(_, plan)| is_only_in_file(plan)),
-            "nothing was changed: --unset returns to the configuration, which sets {key}. Remove {key} there and run \
-             `zooid reload`, or override it with --set"
-        );
-    }
-    Ok(())
 }
 
 fn is_unconfirmed(plan: &Plan) -> bool {

@@ -13,7 +13,7 @@ pub use crate::startup::used_invitation::record as record_used_invitation;
 
 use crate::security::admin_token::AdminToken;
 use crate::security::visibility::ReadPermissions;
-use crate::settings::reload::Reloader;
+use crate::settings::reload::{Edits, Reloader};
 use crate::state::Server;
 use crate::tasks::inbox::{CoreMessage, RestoreRequest};
 use std::io;
@@ -89,6 +89,17 @@ pub fn retire_memberships(
     is_selected: impl Fn(i64) -> bool,
 ) -> Result<(), StoreError> {
     crate::ensemble::config_files::retire(&OsFileSystem, base, label, None, is_selected)
+}
+
+/// Turns the `--unset` of `key` into an override of its line with `default`.
+pub fn unset_to_default(edits: &mut Edits, key: &str, default: &str) {
+    (edits.settings).insert(key.to_owned(), Some(default.to_owned()));
+    edits.defaults.insert(key.to_owned());
+}
+
+/// Makes each `--unset` end only the local override.
+pub fn unset_only_overrides(edits: &mut Edits) {
+    edits.keeps_policy = true;
 }
 
 pub fn policy_plan(plan: &crate::settings::reload::Plan) -> Option<&PolicyPlan> {

@@ -241,6 +241,32 @@ def test_an_upgrade_keeps_and_reports_a_password_that_the_release_has_changed_lo
     assert admits(host.ip, GUEST) is False
 
 
+@pytest.mark.slow
+def test_a_rollback_and_an_upgrade_keep_a_canary_on_its_member(deploy):
+    def state():
+        return [(admits(one.ip, None), admits(one.ip, GUEST)) for one in d.running()]
+
+    d = deploy(login=APP)
+    canary = d.hosts[1]
+    d.zooid("user", "add", "guest", input="other")
+    d.zooid("reload", "--set", f"{REQUIRE}=true")
+    for one in d.running():
+        one.configure({"api.access": "all", "maxTreeBytes": 50_000_000})
+    d.zooid("reload")
+    d.zooid("reload", "--unset", "api.access", "--unset", "maxTreeBytes")
+    canary.configure({REQUIRE: "false"})
+    canary.zooid("passwd", f"{CONF}/users", "guest", input="guest")
+    canary.zooid("reload", "--local", "-c", CONFIG)
+    for is_old in True, False:
+        for one in d.running():
+            restart(d, one, is_old)
+        assert state() == [(True, True), (False, False), (False, False)]
+    canary.configure({REQUIRE: None})
+    canary.zooid("passwd", f"{CONF}/users", "guest", "--delete")
+    restart(d, canary)
+    assert state() == [(False, False)] * 3 and admits(canary.ip, ("guest", "other"))
+
+
 @full
 def test_two_new_disks_do_not_spread_a_local_change(deploy):
     d = deploy(login=APP, read_only=True)
@@ -312,14 +338,15 @@ def test_a_local_change_is_reported_until_all_members_have_it(deploy):
             d.zooid("status", "--may-stop", 2)
     wait_for_agreement(d)
     assert f"{REQUIRE}=true (policy)" in d.zooid("reload").stdout
-    # The owner of a data directory ends a lock-out, until the policy changes that setting again.
-    host.zooid("reload", "--unset", REQUIRE, *local)
+    # The owner of a data directory ends a lock-out, until the override ends.
+    host.zooid("reload", "--set", f"{REQUIRE}=false", *local)
     host.stop()
     host.start()
     d.wait_ready()
     assert [admits(one.ip, None) for one in d.running()] == [False, False, True]
-    d.zooid("reload", "--set", f"{REQUIRE}=true", "--force")
+    host.zooid("reload", "--unset", REQUIRE, *local)
     assert admits(host.ip, None) is False
+    wait_for_agreement(d)
 
 
 def test_status_compares_access_rules_after_a_slow_save_of_the_policy(deploy):

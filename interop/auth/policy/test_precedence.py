@@ -1,4 +1,4 @@
-"""The operator's files beside run-time changes: the last change wins, and an overridden line is named."""
+"""The operator's files beside run-time changes: an edit stays on its member, and an overridden line is named."""
 
 import json
 import os
@@ -66,7 +66,6 @@ def test_a_stricter_line_that_is_overridden_fails_status(deploy, read_only):
     d.zooid("reload", "--unset", REQUIRE, "--force")
     assert admits(host.ip, None) is False and "\npolicy_fault 0" in get(host, "/metrics")[1]
     assert f"{REQUIRE} now has the value of its line" in d.zooid("reload", "--unset", REQUIRE).stdout
-    assert "Remove administrators there" in d.zooid("reload", "--unset", "administrators", check=False).stderr
     # A line that only the file has ends with that line, also after `user add`.
     d.zooid("user", "add", "oncall", input="oncall")
     host.configure({REQUIRE: None})
@@ -74,20 +73,26 @@ def test_a_stricter_line_that_is_overridden_fails_status(deploy, read_only):
     assert admits(host.ip, None) and "Warnings" not in d.zooid("reload").stdout
 
 
-def test_an_edit_of_a_line_in_the_policy_reaches_all_members(deploy):
+def test_an_edit_joins_the_policy_once_all_members_have_it(deploy):
     d = deploy()
-    first, second, _ = d.running()
+    first, second, third = d.running()
     d.zooid("reload", "--set", "maxClientCnxns=200")
-    first.configure({"maxClientCnxns": 500, "maxCnxns": 900})
-    restart(first)
-    eventually(lambda: connection_limits(d) == [500] * 3, lambda: str(connection_limits(d)))
-    assert "maxCnxns differs" in d.zooid("reload", "--dry-run").stdout
+    for host in d.running():
+        assert connection_limits(d) == [500] * (host.sid - 1) + [200] * (4 - host.sid)
+        host.configure({"maxClientCnxns": 500})
+        restart(host)
+    eventually(lambda: "maxClientCnxns=500 (policy)" in d.zooid("reload", "--dry-run").stdout, "the policy adopts the edit")
+
+    # `--set` leaves the edit of another key for a reload.
+    third.configure({"maxClientCnxns": 50})
+    assert "maxClientCnxns has changed in the configuration file" in d.zooid("reload", "--set", "maxCnxns=900", "--set", "log.level=debug").stdout
+    assert connection_limits(d) == [500] * 3
 
     for limit in 60, 70, 80:
         for host in d.running():
             host.configure({"maxClientCnxns": limit})
         d.zooid("reload")
-        assert connection_limits(d) == [limit] * 3
+        assert connection_limits(d) == [limit] * 3 and f"maxClientCnxns={limit} (policy)" in d.zooid("reload", "--dry-run").stdout
 
     # A command is later than an edit that a member has not read yet, whether it runs or not.
     first.stop()
@@ -106,16 +111,54 @@ def test_an_edit_of_a_line_in_the_policy_reaches_all_members(deploy):
     assert "administrators: has no effect" not in d.zooid("reload").stdout
 
 
-def test_undoing_a_canary_keeps_the_value_of_a_command(deploy):
+def test_a_canary_changes_one_member_until_it_is_undone(deploy):
     d = deploy(login=APP)
     canary = d.hosts[1]
     d.zooid("reload", "--set", f"{REQUIRE}=true")
+    canary.configure({REQUIRE: "false"})
+    restart(canary)
+    eventually(lambda: re.match(f"Degraded.* differ.* would lose: {REQUIRE}", status(d)), lambda: status(d))
+    assert [admits(host.ip, None) for host in d.running()] == [True, False, False] and "edits override the policy" in canary.log()
+    canary.configure({REQUIRE: None})
+    canary.zooid("reload", "--local", "-c", CONFIG, "--force")
+    assert admits(canary.ip, None) is False and status(d).startswith("Healthy")
+
     for line in "true", None:
         canary.configure({REQUIRE: line})
         restart(canary)
         eventually(lambda: (REQUIRE in (canary.data / "zooid.last-read").read_text()) == bool(line), "the member remembers the edit")
     eventually(lambda: re.search(f"{REQUIRE}: deleting this line has no effect.*--unset {REQUIRE}", canary.log()), canary.log_tail)
     assert [admits(host.ip, None) for host in d.running()] == [False] * 3
+
+    for host in d.running():
+        host.configure({REQUIRE: "false"})
+    d.zooid("reload")
+    eventually(lambda: any(re.search("WARN.*replaced the access setting of a command", host.log()) for host in d.running()), "a member warns")
+
+
+def test_unset_gives_the_default_for_a_line_of_a_writable_file(deploy):
+    d = deploy(login=APP)
+    for host in d.running():
+        host.configure({"maxClientCnxns": 25, "leaderPriority": 7, REQUIRE: "true"})
+    d.zooid("reload")
+    before, unset = operator_files(d), ("reload", "--unset", "maxClientCnxns", "--unset", "leaderPriority")
+    assert "Changes" not in d.hosts[1].zooid(*unset, "--local", "-c", CONFIG).stdout
+    output = d.zooid(*unset).stdout
+    assert "leaderPriority: 7 -> 0" in output and "maxClientCnxns now has its default as a run-time value" in output
+    restart(d.hosts[1])
+    assert "Changes" not in d.zooid(*unset).stdout and connection_limits(d) == [60] * 3 and operator_files(d) == before
+    d.zooid("reload", "--set", "maxClientCnxns=60")
+    for _ in range(2):
+        d.zooid("reload", "--unset", "maxClientCnxns")
+        assert connection_limits(d) == [25] * 3
+
+    assert "To lift that rule, add --force" in d.zooid("reload", "--unset", REQUIRE, check=False).stderr
+    assert admits(d.hosts[1].ip, None) is False
+    d.zooid("reload", "--unset", REQUIRE, "--force")
+    d.zooid("reload", "--unset", REQUIRE)
+    assert admits(d.hosts[1].ip, None)
+    (d.hosts[2].conf / "zoo.cfg").chmod(0o444)
+    assert "Remove administrators there" in d.zooid("reload", "--unset", "administrators", check=False).stderr
 
 
 def test_an_invalid_password_file_fails_status(deploy):
@@ -151,8 +194,11 @@ def test_edits_of_the_password_file_apply_beside_the_users_of_the_policy(deploy)
     eventually(lambda: logins(("joiner", "file")) == {True} and logins(("leaver", "file")) == {False}, "the members read the file")
     assert logins(("oncall", "command"), ("rotated", "command"), APP) == {True}
 
-    edit(d.hosts[2], "rotated", "--delete")
-    eventually(lambda: logins(("rotated", "command"), ("rotated", "file")) == {False}, "the removal joins the policy")
+    for host in d.running():
+        edit(host, "rotated", "--delete")
+        eventually(lambda host=host: "`zooid user remove rotated`" in host.log(), host.log_tail)
+    assert logins(("rotated", "command")) == {True}
+    d.zooid("user", "remove", "rotated")
     users = {one["name"]: one["source"] for one in json.loads(d.zooid("user", "list", "--json").stdout)}
     assert users == {"app": "password file", "joiner": "password file", "oncall": "policy"}
 
@@ -173,6 +219,7 @@ def test_only_a_conflict_about_access_closes_a_member(deploy):
     for host in d.running():
         host.configure({"enforce.auth.schemes": "sasl"})
     d.wait_ready()
+    d.zooid("reload", "--partial")
     d.zooid("reload", "--set", "enforce.auth.enabled=true")
     first.start()
     d.wait_ready()

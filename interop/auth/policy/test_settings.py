@@ -256,7 +256,6 @@ def test_a_former_super_user_and_a_read_only_password_file(deploy):
     assert accepts(host, "app", "secret") and accepts(host, "other", "secret")
     d.zooid("reload", "--unset", "sasl.passwordFile")
     assert accepts(host, "app", "secret") and accepts(host, "other", "secret")
-    assert "Remove administrators there" in refused(d, "reload", "--unset", "administrators")
     host.configure({"administrators": None})
     d.zooid("reload")
     assert "revoked" in refused(d, "reload")

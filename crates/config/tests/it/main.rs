@@ -10,6 +10,8 @@ mod members_sasl;
 mod people;
 mod policy;
 mod precedence;
+mod precedence_host;
+mod precedence_model;
 mod properties;
 mod releases;
 mod reload;

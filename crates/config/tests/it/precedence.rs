@@ -1,346 +1,13 @@
-//! Which value of a setting or user is in force: a model of the rules in `docs/reference/reload.md`, and the files of
-//! earlier releases.
+//! Which value of a setting or user is in force after particular changes, and with the files of earlier releases.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
-use std::sync::Arc;
 
-use tempfile::TempDir;
-use zooid_config::internal::{
-    LAST_READ_FILE, MemberConfig, MemberSources, Policy, PolicyEdits, USERS_FILE,
-};
-use zooid_config::{ActiveValues, ConfigSources, OVERRIDES_FILE};
-use zooid_proto::random::mix;
+use zooid_config::internal::{MemberSources, Policy};
+use zooid_config::{ActiveValues, ConfigSources};
 
-const NAMES: [&str; 4] = ["maxClientCnxns", "maxCnxns", "ann", "bob"];
+use crate::precedence_host::{Host, Values, adopt, command, new_policy, text_of};
+
 const REQUIRE: &str = "sessionRequireClientSASLAuth";
-
-type Values = BTreeMap<&'static str, u8>;
-type Overrides = BTreeMap<&'static str, Option<u8>>;
-
-fn is_user(name: &str) -> bool {
-    NAMES[2..].contains(&name)
-}
-
-/// The rules as the manual states them.
-#[derive(Default)]
-struct Model {
-    policy: Overrides,
-    /// The names that a command, and not an edit, has last changed.
-    by_command: BTreeSet<&'static str>,
-    local: [Overrides; 3],
-    /// What each member has last read of its files.
-    read: [Values; 3],
-    /// The names that have changed since each member has last run.
-    missed: [BTreeSet<&'static str>; 3],
-}
-
-impl Model {
-    fn value(&self, at: usize, name: &str) -> Option<u8> {
-        match self.local[at].get(name).or(self.policy.get(name)) {
-            Some(&value) if value.is_some() || is_user(name) => value,
-            _ => self.read[at].get(name).copied(),
-        }
-    }
-
-    fn commit(&mut self, name: &'static str, value: Option<u8>) {
-        self.policy.insert(name, value);
-        self.by_command.remove(name);
-        for (local, missed) in self.local.iter_mut().zip(&mut self.missed) {
-            local.remove(name);
-            missed.insert(name);
-        }
-    }
-
-    fn read(&mut self, at: usize, file: &Values) {
-        for name in NAMES {
-            let [line, last_read] = [file, &self.read[at]].map(|it| it.get(name).copied());
-            let is_commanded = self.by_command.contains(name) && self.policy[name].is_some();
-            let deletes_unused = line.is_none()
-                && !is_user(name)
-                && (is_commanded || self.value(at, name) != last_read);
-            if line != last_read && !deletes_unused && !self.missed[at].contains(name) {
-                self.local[at].remove(name);
-                let held = self
-                    .policy
-                    .get(name)
-                    .filter(|it| it.is_some() || is_user(name));
-                if held.is_some_and(|&value| value != line) {
-                    self.commit(name, line);
-                }
-            }
-        }
-        self.read[at] = file.clone();
-    }
-
-    fn set_local(&mut self, at: usize, file: &Values, name: &'static str, value: Option<u8>) {
-        // The command is later than an edit of the same name.
-        self.read[at].remove(name);
-        self.read[at].extend(file.get(name).map(|&line| (name, line)));
-        self.read(at, file);
-        self.local[at].insert(name, value);
-    }
-
-    fn wipe(&mut self, at: usize, file: &Values) {
-        self.local[at].clear();
-        self.read[at] = file.clone();
-    }
-}
-
-/// A host with real files, and the steps that the runtime takes on them.
-struct Host {
-    dir: TempDir,
-    running: Option<MemberConfig>,
-}
-
-fn text_of(name: &str, value: u8) -> String {
-    match is_user(name) {
-        true => format!("{name}:zk-sasl-md5:{value:032x}\n"),
-        false => value.to_string(),
-    }
-}
-
-fn commit(policy: &mut Policy, edits: PolicyEdits, is_edit: bool) {
-    policy.version += i64::from(!edits.is_empty());
-    for (entries, changes) in [
-        (&mut policy.settings, edits.settings),
-        (&mut policy.users, edits.users),
-    ] {
-        for (name, value) in changes {
-            let entry = entries.entry(name).or_default();
-            (entry.version, entry.value, entry.is_edit) = (policy.version, value, is_edit);
-        }
-    }
-}
-
-fn command(policy: &mut Policy, name: &str, value: Option<String>) {
-    let mut edits = PolicyEdits::default();
-    let changes = if is_user(name) {
-        &mut edits.users
-    } else {
-        &mut edits.settings
-    };
-    changes.insert(name.to_owned(), value);
-    commit(policy, edits, false);
-}
-
-fn new_policy() -> Policy {
-    Policy {
-        id: 10,
-        version: 1,
-        ..Policy::default()
-    }
-}
-
-impl Host {
-    fn new() -> Host {
-        let host = Host {
-            dir: tempfile::tempdir().unwrap(),
-            running: None,
-        };
-        host.wipe();
-        host.configure("");
-        host.write("users", "");
-        host
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        fs::write(self.path(name), text).unwrap();
-    }
-
-    fn configure(&self, lines: &str) {
-        let dir = self.dir.path().display();
-        let provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
-        self.write("zoo.cfg", &format!("dataDir={dir}/data\nclientPort=2181\nsasl.passwordFile={dir}/users\n{provider}\n{lines}\n"));
-    }
-
-    fn edit(&self, file: &Values) {
-        let (users, settings): (Vec<_>, Vec<_>) = file.iter().partition(|(name, _)| is_user(name));
-        self.configure(&String::from_iter(
-            settings
-                .iter()
-                .map(|(name, value)| format!("{name}={value}\n")),
-        ));
-        self.write(
-            "users",
-            &(String::from_iter(users.iter().map(|(name, value)| text_of(name, **value)))
-                + "# end"),
-        );
-    }
-
-    fn wipe(&self) {
-        let _ = fs::remove_dir_all(self.path("data"));
-        fs::create_dir_all(self.path("data/version-2")).unwrap();
-    }
-
-    fn load(&self) -> (Vec<String>, MemberConfig) {
-        let sources = ConfigSources {
-            file: Some(self.path("zoo.cfg")),
-            ..ConfigSources::default()
-        };
-        let (loaded, values) = ActiveValues::load(sources).unwrap();
-        let warnings = loaded.warnings.iter().map(ToString::to_string).collect();
-        (warnings, MemberConfig::new(loaded.config, values))
-    }
-
-    fn start(&mut self, policy: &mut Policy) {
-        self.running = Some(self.load().1);
-        self.follow(policy);
-    }
-
-    fn reload(
-        &mut self,
-        policy: &mut Policy,
-        edit: impl FnOnce(&mut MemberSources, &Policy) -> Result<(), String>,
-    ) {
-        let (member, text) = (
-            self.running.as_ref().unwrap(),
-            fs::read(self.path("zoo.cfg")).unwrap(),
-        );
-        let mut sources = member.read_sources(Some(&text)).unwrap();
-        edit(&mut sources, policy).unwrap();
-        self.running = Some(member.reload(Some(&text), sources, policy).unwrap().0);
-        self.follow(policy);
-    }
-
-    /// Applies and saves the policy, and commits the edits.
-    fn follow(&mut self, policy: &mut Policy) {
-        let Some(member) = &mut self.running else {
-            return;
-        };
-        for _ in 0..2 {
-            Arc::make_mut(&mut member.sources).settle(policy);
-            member.apply(policy).unwrap();
-            commit(policy, member.sources.uncommitted_edits(policy), true);
-        }
-        let saved = member.sources.saved().clone();
-        let users = saved.users.map(|users| (USERS_FILE, users));
-        for (name, content) in users.into_iter().chain([
-            (OVERRIDES_FILE, saved.overrides),
-            (LAST_READ_FILE, saved.last_read),
-        ]) {
-            fs::write(self.path("data").join(name), content).unwrap();
-        }
-    }
-
-    fn value(&self, name: &str, policy: &Policy) -> Option<String> {
-        let member = self.running.as_ref().unwrap();
-        match is_user(name) {
-            true => member.sources.users(policy).remove(name),
-            false => member
-                .describe_settings(policy)
-                .remove(name)
-                .map(|(value, _)| value),
-        }
-    }
-
-    /// The value with which a release that ignores the policy would start.
-    fn saved_value(&self, name: &str) -> Option<String> {
-        let read = |name| fs::read_to_string(self.path(name)).ok();
-        if is_user(name) {
-            let users = read("data/zooid.users")?;
-            return users
-                .split_inclusive('\n')
-                .find(|it| it.starts_with(name))
-                .map(str::to_owned);
-        }
-        let settings = read("data/zooid.overrides.cfg")? + &read("zoo.cfg")?;
-        settings
-            .lines()
-            .find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
-            .map(str::to_owned)
-    }
-}
-
-#[test]
-fn random_changes_follow_the_model() {
-    let mut commits_by_edit = 0;
-    for seed in 1..=12u64 {
-        println!("seed {seed}");
-        let mut state = seed << 32;
-        let mut below = |bound: u64| {
-            state += 1;
-            (mix(state) % bound) as usize
-        };
-        let (mut model, mut policy) = (Model::default(), new_policy());
-        let (mut hosts, mut files) = ([(); 3].map(|()| Host::new()), <[Values; 3]>::default());
-        hosts.iter_mut().for_each(|host| host.start(&mut policy));
-        for step in 0..60 {
-            let (at, name) = (below(3), NAMES[below(4)]);
-            let value = Some(below(4) as u8).filter(|&it| it > 0);
-            let (host, file, text) = (
-                &mut hosts[at],
-                &mut files[at],
-                value.map(|it| text_of(name, it)),
-            );
-            let (action, version) = (below(10), policy.version);
-            match (action, host.running.is_some()) {
-                (0..=2, _) => {
-                    file.remove(name);
-                    file.extend(value.map(|it| (name, it)));
-                    host.edit(file);
-                }
-                (3 | 4, _) => {
-                    command(&mut policy, name, text);
-                    model.commit(name, value);
-                    model.by_command.insert(name);
-                }
-                (5, true) => {
-                    let set = |sources: &mut MemberSources, policy: &Policy| match is_user(name) {
-                        true => sources.set_user(name, text.as_deref(), policy, &[1; 32]),
-                        false => sources.set(name, text.as_deref(), policy),
-                    };
-                    host.reload(&mut policy, set);
-                    model.set_local(at, file, name, value);
-                }
-                (6, true) => {
-                    host.reload(&mut policy, |_, _| Ok(()));
-                    model.read(at, file);
-                }
-                (7, true) => host.running = None,
-                (8, _) if below(3) == 0 => {
-                    host.wipe();
-                    host.start(&mut policy);
-                    model.wipe(at, file);
-                }
-                _ => {
-                    host.start(&mut policy);
-                    model.read(at, file);
-                }
-            }
-            commits_by_edit += usize::from(action > 4 && policy.version > version);
-            for (at, host) in hosts
-                .iter_mut()
-                .enumerate()
-                .filter(|(_, it)| it.running.is_some())
-            {
-                host.follow(&mut policy);
-                model.missed[at].clear();
-                for name in NAMES {
-                    let expected = model.value(at, name).map(|it| text_of(name, it));
-                    assert_eq!(
-                        host.value(name, &policy),
-                        expected,
-                        "step {step}, action {action}: {name} on {at}"
-                    );
-                    if files[at] == model.read[at] && host.path("data/zooid.users").exists() {
-                        assert_eq!(
-                            host.saved_value(name),
-                            expected,
-                            "step {step}: the saved {name} on {at}"
-                        );
-                    }
-                }
-            }
-        }
-    }
-    assert!(commits_by_edit > 15, "{commits_by_edit}");
-}
 
 const MARKER: &str = "# zooid-policy format=1 id=a version=2\n";
 
@@ -405,15 +72,16 @@ fn the_files_of_0_1_2_keep_their_values() {
         ),
     ] {
         for end in ["\n", "\r\n"] {
-            let (mut host, mut policy) = (Host::new(), requiring_login());
+            let (mut host, policy) = (Host::new(), requiring_login());
             host.configure(&config.replace('\n', end));
             host.write("data/zooid.overrides.cfg", &overrides.replace('\n', end));
             for _ in 0..2 {
-                host.start(&mut policy);
-                assert_eq!(
-                    (host.value(REQUIRE, &policy).as_deref(), policy.version),
-                    (expected, 2),
-                    "{case}"
+                host.start(&policy);
+                assert_eq!(host.value(REQUIRE, &policy).as_deref(), expected, "{case}");
+                let local = host.sources().local_changes(&policy).settings;
+                assert!(
+                    !local.contains_key("authProvider.1"),
+                    "{case}: the operator's line is no override"
                 );
             }
         }
@@ -431,7 +99,7 @@ fn a_template_does_not_remove_what_0_1_2_has_saved_in_the_operators_files() {
         &(marker.clone() + &text_of("ann", 1) + &text_of("bob", 1)),
     );
     host.write("data/zooid.overrides.cfg", &marker);
-    host.start(&mut policy);
+    host.start_alone(&mut policy);
     assert!(host.load().1.sources.is_only_in_file(REQUIRE, &policy));
 
     host.edit(&Values::new());
@@ -440,7 +108,7 @@ fn a_template_does_not_remove_what_0_1_2_has_saved_in_the_operators_files() {
         Vec::from_iter(kept.iter().filter_map(|it| it.key.as_deref())),
         [REQUIRE, "user ann"]
     );
-    host.start(&mut policy);
+    host.start_alone(&mut policy);
     assert_eq!(
         [REQUIRE, "ann", "bob"].map(|name| host.value(name, &policy).is_some()),
         [true, true, false]
@@ -452,37 +120,150 @@ fn a_setting_that_0_1_2_has_moved_after_a_rollback_outlives_a_template() {
     let (mut host, mut policy) = (Host::new(), requiring_login());
     host.configure(&format!("{MARKER}{REQUIRE}=true"));
     host.write("data/zooid.overrides.cfg", &format!("{MARKER}maxCnxns=5\n"));
-    host.start(&mut policy);
+    host.start_alone(&mut policy);
     host.edit(&Values::new());
-    host.start(&mut policy);
+    host.start_alone(&mut policy);
     assert_eq!(host.value(REQUIRE, &policy).as_deref(), Some("true"));
 }
 
 #[test]
 fn the_files_of_a_host_that_ran_another_server_change_nothing() {
     let mut host = Host::new();
-    host.start(&mut Policy {
+    host.start(&Policy {
         id: 11,
         ..requiring_login()
     });
     host.configure(&format!("{REQUIRE}=false"));
     let mut policy = requiring_login();
-    host.start(&mut policy);
+    host.start_alone(&mut policy);
     assert!(policy == requiring_login());
     assert_eq!(host.value(REQUIRE, &policy).as_deref(), Some("true"));
 }
 
 #[test]
-fn a_command_replaces_an_edit_that_was_not_committed() {
+fn deleting_a_line_that_0_1_2_has_saved_unsets_it() {
     let (mut host, mut policy) = (Host::new(), requiring_login());
-    host.start(&mut policy);
+    host.write("data/zooid.overrides.cfg", MARKER);
+    for lines in [format!("{MARKER}{REQUIRE}=true"), MARKER.to_owned()] {
+        host.configure(&lines);
+        host.start_alone(&mut policy);
+    }
+    assert_eq!(policy.settings[REQUIRE].value, None);
+}
+
+#[test]
+fn a_command_replaces_a_pending_edit() {
+    let (mut host, mut policy) = (Host::new(), requiring_login());
+    host.start(&policy);
     host.configure(&format!("{REQUIRE}=false"));
-    let mut sources = Arc::unwrap_or_clone(host.load().1.sources);
-    sources.settle(&policy);
-    assert!(!sources.uncommitted_edits(&policy).is_empty());
+    host.start(&policy);
+    assert!(!host.sources().local_changes(&policy).is_empty());
     command(&mut policy, REQUIRE, Some("true".to_owned()));
-    assert!(sources.uncommitted_edits(&policy).is_empty());
-    assert_eq!(sources.overridden(&policy)[0].name, REQUIRE);
+    assert!(host.sources().pending_edits(&policy).is_empty());
+    assert_eq!(host.sources().overridden(&policy)[0].name, REQUIRE);
+}
+
+#[test]
+fn deleting_an_overridden_user_changes_nothing_and_warns() {
+    let (mut host, mut policy) = (Host::new(), new_policy());
+    host.edit(&[("ann", 1)].into());
+    command(&mut policy, "ann", Some(text_of("ann", 2)));
+    host.start_alone(&mut policy);
+    host.edit(&Values::new());
+    let warnings = host.load().1.sources.ignored_deletions(&policy);
+    assert!(warnings[0].text.contains("`zooid user remove ann`"));
+    host.start_alone(&mut policy);
+    assert_eq!(host.value("ann", &policy), Some(text_of("ann", 2)));
+}
+
+#[test]
+fn a_line_that_all_members_have_deleted_or_corrected_applies_when_it_returns() {
+    for between in [Values::new(), [("maxCnxns", 2)].into()] {
+        let (mut hosts, mut policy) = ([(); 3].map(|()| Host::new()), new_policy());
+        command(&mut policy, "maxCnxns", Some("2".to_owned()));
+        let line = Values::from([("maxCnxns", 1)]);
+        let in_force = [&line, &between, &line].map(|file| {
+            for host in &mut hosts {
+                host.edit(file);
+                host.start(&policy);
+            }
+            adopt(&mut hosts, &mut policy);
+            policy.settings["maxCnxns"].value.clone().unwrap()
+        });
+        assert_eq!(in_force, ["2", "2", "1"]);
+    }
+}
+
+#[test]
+fn unset_gives_the_default_once_and_only_for_a_line_that_nothing_has_overridden() {
+    const KEY: &str = "leaderPriority";
+    let unset = |host: &mut Host, policy: &Policy| {
+        host.reload(policy, |sources: &mut MemberSources, policy| {
+            sources.unset(KEY, sources.default_for_unset(KEY, policy), policy)
+        });
+        host.start(policy);
+        host.value(KEY, policy).unwrap()
+    };
+    let (mut host, policy) = (Host::new(), new_policy());
+    host.configure(&format!("{KEY}=7"));
+    host.start(&policy);
+    assert_eq!([(); 2].map(|()| unset(&mut host, &policy)), ["0", "0"]);
+    host.reload(&policy, |sources, policy| sources.set(KEY, "0", policy));
+    assert_eq!([(); 2].map(|()| unset(&mut host, &policy)), ["7", "7"]);
+}
+
+#[test]
+fn unset_gives_a_computed_default() {
+    for (key, line) in [
+        ("waitingBytes.all", "2000000"),
+        ("maxTreeBytes", "2000000"),
+        ("watches.bytes", "2000000"),
+    ] {
+        let (mut host, policy) = (Host::new(), new_policy());
+        host.configure(&format!("{key}={line}"));
+        host.start(&policy);
+        host.reload(&policy, |sources, policy| {
+            assert!(sources.set(key, "", policy).is_err());
+            sources.unset(key, sources.default_for_unset(key, policy), policy)
+        });
+        assert_eq!(host.value(key, &policy), None);
+        host.start(&policy);
+        assert_eq!(host.value(key, &policy), None);
+    }
+}
+
+#[test]
+fn edits_of_format_1_are_read_whole_and_only_beside_the_same_files() {
+    const SAMPLE: &str = "# format 1. Written by the server. The state before each pending edit.\n\
+        setting 7b8be01bfa0cce2c - x74727565 sessionRequireClientSASLAuth\nend\n";
+    let policy = requiring_login();
+    let undo = |edits: &str, line: &str| {
+        let mut host = Host::new();
+        for lines in ["", &format!("{REQUIRE}={line}")] {
+            host.configure(lines);
+            host.start(&policy);
+        }
+        let written = fs::read_to_string(host.path("data/zooid.edits")).unwrap();
+        assert_eq!(written == SAMPLE, line == "false", "{written}");
+        host.write("data/zooid.edits", edits);
+        host.configure("");
+        host.start(&policy);
+        host.value(REQUIRE, &policy).unwrap() == "true"
+    };
+    for sample in [
+        SAMPLE.to_owned(),
+        SAMPLE.replace('\n', "\r\n"),
+        format!("\u{feff}{SAMPLE}"),
+    ] {
+        assert!(undo(&sample, "false") && !undo(&sample, "FALSE"));
+    }
+    let later_format = SAMPLE.replace("format 1", "format 2");
+    let truncated = (0..SAMPLE.len() - 1)
+        .step_by(9)
+        .map(|length| &SAMPLE[..length]);
+    for unknown in truncated.chain([&*later_format]) {
+        assert!(!undo(unknown, "false"), "{unknown}");
+    }
 }
 
 #[test]
@@ -494,8 +275,7 @@ fn a_misspelt_value_and_the_deletion_of_an_overridden_line_change_nothing() {
         let (mut host, mut policy) = (Host::new(), requiring_login());
         for lines in [format!("{REQUIRE}={before}"), after] {
             host.configure(&lines);
-            host.start(&mut policy);
-            assert!(policy == requiring_login(), "{lines}");
+            host.start_alone(&mut policy);
             assert_eq!(host.value(REQUIRE, &policy).as_deref(), Some("true"));
         }
     }
@@ -507,7 +287,7 @@ fn deleting_a_line_undoes_an_edit_but_no_command() {
     let mut edit = |lines: &str| {
         host.configure(lines);
         let warnings = host.load().1.sources.ignored_deletions(&policy);
-        host.start(&mut policy);
+        host.start_alone(&mut policy);
         (host.value(REQUIRE, &policy), warnings.len())
     };
     let (on, off) = (format!("{REQUIRE}=true"), format!("{REQUIRE}=false"));
@@ -523,7 +303,7 @@ fn deleting_a_line_revokes_the_access_that_a_command_has_granted() {
     command(&mut policy, "superUser", Some("ann".to_owned()));
     for lines in ["", "superUser=ann", ""] {
         host.configure(lines);
-        host.start(&mut policy);
+        host.start_alone(&mut policy);
     }
     assert_eq!(policy.settings["superUser"].value, None);
 }
@@ -536,30 +316,13 @@ fn a_password_file_that_is_empty_for_a_while_reverses_no_command() {
     let (expected, template) = (policy.clone(), text_of("ann", 1) + &text_of("bob", 1));
     for content in [&*template, "", &template] {
         host.write("users", content);
-        host.start(&mut policy);
+        host.start_alone(&mut policy);
         assert!(policy == expected, "{content}");
         assert_eq!(
             ["ann", "bob"].map(|name| host.value(name, &policy)),
             [Some(text_of("ann", 2)), None]
         );
     }
-}
-
-#[test]
-fn an_edit_of_several_access_settings_is_committed_whole() {
-    let (mut host, mut policy) = (Host::new(), new_policy());
-    command(
-        &mut policy,
-        "enforce.auth.enabled",
-        Some("false".to_owned()),
-    );
-    host.start(&mut policy);
-    host.configure("enforce.auth.enabled=true\nenforce.auth.schemes=digest\nmaxCnxns=5");
-    host.start(&mut policy);
-    assert_eq!(
-        Vec::from_iter(policy.settings.keys()),
-        ["enforce.auth.enabled", "enforce.auth.schemes"]
-    );
 }
 
 #[test]
@@ -578,7 +341,7 @@ fn an_overridden_line_is_named_with_the_value_in_force() {
         let (mut host, mut policy) = (Host::new(), new_policy());
         host.configure(&format!("{key}={line}"));
         command(&mut policy, key, Some(in_force.to_owned()));
-        host.start(&mut policy);
+        host.start_alone(&mut policy);
         let lines = host.running.as_ref().unwrap().sources.overridden(&policy);
         assert_eq!(
             Vec::from_iter(lines.iter().map(|it| (&*it.name, it.is_stricter))),
@@ -631,11 +394,11 @@ fn a_saved_setting_that_conflicts_prevents_a_start_only_if_it_concerns_access() 
 fn another_password_file_stays_set_beside_the_saved_users() {
     let (mut host, mut policy) = (Host::new(), new_policy());
     command(&mut policy, "ann", Some(text_of("ann", 1)));
-    host.start(&mut policy);
+    host.start_alone(&mut policy);
     host.write("other", &text_of("bob", 1));
     let other = host.path("other").display().to_string();
-    host.reload(&mut policy, |sources, policy| {
-        sources.set("sasl.passwordFile", Some(&other), policy)
+    host.reload(&policy, |sources, policy| {
+        sources.set("sasl.passwordFile", &other, policy)
     });
     let saved = fs::read_to_string(host.path("data/zooid.overrides.cfg")).unwrap();
     assert!(
@@ -646,7 +409,7 @@ fn another_password_file_stays_set_beside_the_saved_users() {
         saved.starts_with(&format!("{MARKER}# zooid-policy format=1 complete\n")),
         "{saved}"
     );
-    host.start(&mut policy);
+    host.start_alone(&mut policy);
     assert_eq!(host.value("sasl.passwordFile", &policy), Some(other));
     assert!(host.value("ann", &policy).is_some() && host.saved_value("bob").is_some());
 }
@@ -664,7 +427,7 @@ fn last_read_of_format_1_is_read_whole_or_not_at_all() {
             &format!("{MARKER}api.access=none"),
         );
         host.write("data/zooid.last-read", last_read);
-        !host.load().1.sources.uncommitted_edits(&policy).is_empty()
+        !host.load().1.sources.pending_edits(&policy).is_empty()
     };
     for sample in [
         SAMPLE.to_owned(),

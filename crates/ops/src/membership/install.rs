@@ -109,10 +109,12 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     }
 
     // The server must not take the inviter's lines for edits of those that it had on this host before.
-    let last_read = config.data_dir.join(internal::LAST_READ_FILE);
-    if !keeps_settings && last_read.exists() {
-        std::fs::remove_file(&last_read)
-            .with_context(|| format!("cannot remove {}", last_read.display()))?;
+    for name in [internal::LAST_READ_FILE, internal::EDITS_FILE] {
+        let path = config.data_dir.join(name);
+        if !keeps_settings && path.exists() {
+            std::fs::remove_file(&path)
+                .with_context(|| format!("cannot remove {}", path.display()))?;
+        }
     }
     if old_text.as_ref() != Some(&text) {
         let backup = file.with_extension("cfg.before-join");

@@ -1,10 +1,12 @@
 //! The three steps with which `zooid reload` changes the members' own files: on all of them, or on none.
 
 use super::operation::{Caller, Operation};
+use crate::settings::adoption::adopt;
 use crate::settings::reload::{Edits, Plan, run_step};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use zooid_node::internal::policy_state;
 
 /// Validates a reload and reports its effect.
 #[derive(Serialize, Deserialize)]
@@ -75,7 +77,14 @@ impl Operation for ApplyReload {
         run_step(server, move |reloader, server| {
             reloader.apply(server, &self.edits, &self.fingerprint, self.id)
         })
-        .await
+        .await?;
+        // The policy has a completed rollout before the command returns, so that a script's next edit is later.
+        let summary = server.runtime().access.read().clone().unwrap_or_default();
+        let is_valid = policy_state(&server.shared).invalid().is_none();
+        if !summary.pending_edits.is_empty() && server.shared.is_running() && is_valid {
+            adopt(server, &summary).await;
+        }
+        Ok(())
     }
 }
 

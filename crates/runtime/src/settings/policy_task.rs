@@ -1,29 +1,32 @@
-//! Follows the policy in the background, and commits this member's own changes to it.
+//! Follows the policy in the background, and decides when this member commits a change to it.
 //!
-//! Those are the operator's edits of names that the policy holds, the local overrides that all members share, and the
-//! secret for session passwords.
+//! Those are the local overrides that all members share, and the secret for session passwords.
 
 use crate::admin::cluster;
 use crate::security::certificates::leave_no_core_dumps;
 use crate::security::file_modes::restrict_data;
+use crate::settings::adoption::{Adoption, adopt, has_changes};
 use crate::settings::reload::commit::{Commit, PolicyChange};
-use crate::settings::reload::summary::{AccessSummary, USERS};
+use crate::settings::reload::summary::AccessSummary;
 use crate::settings::reload::{run_step, with_reloader};
 use crate::state::Server;
 use crate::tasks::local_client::Waker;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use zooid_config::OVERRIDES_FILE;
-use zooid_config::internal::{Policy, PolicyEdits, has_secret_passwords, parse_extensions};
+use zooid_config::internal::{Policy, has_secret_passwords, parse_extensions};
 use zooid_health::Leadership;
-use zooid_health::internal::access_of;
 use zooid_node::internal::{
     lacks_session_secret, policy_state, waive_session_secret, wants_secret_passwords,
 };
 
-/// How soon a member notices a leader, a changed file, or the agreement of the others.
+/// How soon a member notices a leader or a changed file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The delay doubles, so the attempts span two minutes. A member that is absent for longer makes its own when it returns.
+const MAX_ADOPTION_ATTEMPTS: u32 = 8;
 
 /// Puts the policy into effect. Until then, a server whose tree has one admits only administrators.
 pub(crate) fn start(server: &Arc<Server>) {
@@ -69,6 +72,40 @@ struct PolicyFollower {
     unsupported: Option<Leadership>,
     /// Why the secret for session passwords could not be committed.
     secret_error: Option<String>,
+    adoption: AdoptionSchedule,
+}
+
+/// What can make the members agree, as far as this one sees it.
+#[derive(Default, PartialEq)]
+struct AdoptionInputs {
+    version: i64,
+    changes: [BTreeMap<String, u32>; 2],
+    leadership: Option<Leadership>,
+    members: Vec<i64>,
+}
+
+#[derive(Default)]
+struct AdoptionSchedule {
+    inputs: AdoptionInputs,
+    attempts: u32,
+    /// `None` until the inputs change.
+    next: Option<Instant>,
+}
+
+impl AdoptionSchedule {
+    fn is_due(&mut self, inputs: AdoptionInputs, now: Instant) -> bool {
+        if inputs != self.inputs {
+            (self.inputs, self.attempts, self.next) = (inputs, 0, Some(now));
+        }
+        self.next.is_some_and(|next| next <= now)
+    }
+
+    fn record(&mut self, result: Adoption, now: Instant) {
+        let delay = CHECK_INTERVAL * (1 << self.attempts);
+        self.attempts += 1;
+        let retries = result == Adoption::Undecided && self.attempts < MAX_ADOPTION_ATTEMPTS;
+        self.next = retries.then(|| now + delay);
+    }
 }
 
 impl PolicyFollower {
@@ -100,6 +137,8 @@ impl PolicyFollower {
         let summary = server.runtime().access.read().clone().unwrap_or_default();
         let is_refused = self.unsupported.is_some() && self.unsupported == server.leadership();
         if !server.shared.is_running() || !server.shared.is_serving() {
+            // The others may get a change while they cannot reach this member.
+            self.adoption = AdoptionSchedule::default();
             return;
         }
         let may_commit = state.invalid().is_none() && !is_refused;
@@ -108,7 +147,7 @@ impl PolicyFollower {
                 waive_session_secret(&server.shared);
             }
         } else if may_commit {
-            self.commit_changes(server, &summary).await;
+            self.adopt_changes(server, &summary).await;
         }
     }
 
@@ -132,36 +171,25 @@ impl PolicyFollower {
         false
     }
 
-    async fn commit_changes(&mut self, server: &Server, summary: &AccessSummary) {
-        let (change, source) = if !summary.uncommitted_edits.is_empty() {
-            (
-                PolicyChange::of_files(summary.uncommitted_edits.clone()),
-                "edited files",
-            )
-        } else if let Some(common) = common_changes(server, summary).await {
-            (
-                PolicyChange::of_overrides(common),
-                "the overrides of all members",
-            )
-        } else {
+    async fn adopt_changes(&mut self, server: &Server, summary: &AccessSummary) {
+        let own = &summary.report;
+        if !has_changes(own) {
+            self.adoption = AdoptionSchedule::default();
             return;
+        }
+        let members = server.member().map(|_| cluster::membership(server).members);
+        let inputs = AdoptionInputs {
+            version: own.version,
+            changes: [own.local_changes.clone(), own.idle_edits.clone()],
+            leadership: server.leadership(),
+            members: members.unwrap_or_default().into_keys().collect(),
         };
-        let changes = change.describe();
-        match change.commit(server, summary.report.version).await {
-            Ok(Commit::Done(_)) => {
-                // They apply on members whose files have not changed.
-                tracing::warn!(source, changes, "committed changes to the policy")
-            }
-            Ok(Commit::Conflict) => {}
-            Ok(Commit::Unsupported) => {
-                tracing::warn!(
-                    source,
-                    changes,
-                    "the leader cannot store a policy, so only this member has the changes"
-                );
+        if self.adoption.is_due(inputs, Instant::now()) {
+            let result = adopt(server, summary).await;
+            self.adoption.record(result, Instant::now());
+            if result == Adoption::Unsupported {
                 self.unsupported = server.leadership();
             }
-            Err(error) => tracing::debug!(error, source, "cannot commit changes to the policy"),
         }
     }
 }
@@ -183,28 +211,33 @@ fn announce(server: &Server, policy: &Policy, known: i64) {
     }
 }
 
-/// Returns the local overrides that every member has, so that committing them changes no value in force.
-///
-/// Without a policy, the members have no secret under which to compare values. An empty change then creates one.
-async fn common_changes(server: &Server, summary: &AccessSummary) -> Option<PolicyEdits> {
-    let own = &summary.report;
-    if own.local_changes.is_empty() {
-        return None;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds of one hour at which a member asks the others. Its inputs change after 1,000.
+    fn attempts(result: Adoption) -> Vec<u32> {
+        let (mut schedule, start) = (AdoptionSchedule::default(), Instant::now());
+        let is_attempt = |second: &u32| {
+            let inputs = AdoptionInputs {
+                version: 1 + i64::from(*second >= 1000),
+                ..AdoptionInputs::default()
+            };
+            let now = start + CHECK_INTERVAL * *second;
+            let is_due = schedule.is_due(inputs, now);
+            if is_due {
+                schedule.record(result, now);
+            }
+            is_due
+        };
+        (0..3600).filter(is_attempt).collect()
     }
-    let mut common = own.local_changes.clone();
-    if server.member().is_some() {
-        let survey = cluster::survey(server, |_| true).await;
-        for id in cluster::membership(server).members.into_keys() {
-            let (_, report) = survey.reports().find(|(_, it)| it.id == Some(id))?;
-            let report = access_of(report).filter(|it| it.version == own.version)?;
-            common.retain(|key, value| report.local_changes.get(key) == Some(value));
-        }
+
+    #[test]
+    fn a_member_asks_the_others_only_after_a_change() {
+        assert_eq!(attempts(Adoption::Decided), [0, 1000]);
+        let retries = [0, 1, 3, 7, 15, 31, 63, 127];
+        let expected = [retries, retries.map(|it| it + 1000)].concat();
+        assert_eq!(attempts(Adoption::Undecided), expected);
     }
-    if policy_state(&server.shared).current().secret == [0; 32] {
-        return Some(PolicyEdits::default());
-    }
-    let mut edits = summary.local_changes.clone();
-    edits.settings.retain(|key, _| common.contains_key(key));
-    edits.users.retain(|_, _| common.contains_key(USERS));
-    Some(edits).filter(|it| !it.is_empty())
 }

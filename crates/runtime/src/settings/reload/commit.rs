@@ -5,7 +5,7 @@ use super::messages::{Edits, PolicyPlan};
 use crate::security::logins::random;
 use crate::state::Server;
 use crate::tasks::local_client::submit_multi;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use zooid_config::internal::{Policy, PolicyEdits, SubtreeAcl, is_replicated};
 use zooid_node::internal::{policy_state, policy_writer, replace_policy};
 use zooid_proto::ErrorCode;
@@ -17,8 +17,8 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 #[derive(Default)]
 pub(crate) struct PolicyChange {
     edits: PolicyEdits,
-    /// Whether they come from the operator's files.
-    is_edit: bool,
+    /// The settings that stand for the operator's lines.
+    edited: BTreeSet<String>,
     plans: Vec<PolicyPlan>,
     /// The new rules by path. A path without rules is removed.
     subtree_acls: BTreeMap<String, SubtreeAcl>,
@@ -48,6 +48,7 @@ impl PolicyChange {
             .collect();
         PolicyChange {
             edits: PolicyEdits { settings, users },
+            edited: edits.defaults.clone(),
             plans,
             ..PolicyChange::default()
         }
@@ -70,7 +71,7 @@ impl PolicyChange {
         self
     }
 
-    /// What commands have saved in this member's data directory.
+    /// What this member has saved in its data directory.
     pub(crate) fn of_overrides(edits: PolicyEdits) -> PolicyChange {
         PolicyChange {
             edits,
@@ -78,16 +79,26 @@ impl PolicyChange {
         }
     }
 
-    /// What the operator has edited in this member's files.
-    pub(crate) fn of_files(edits: PolicyEdits) -> PolicyChange {
-        PolicyChange {
-            is_edit: true,
-            ..PolicyChange::of_overrides(edits)
-        }
+    /// Marks the settings among `keys` as edits, so that deleting their lines later unsets them.
+    pub(crate) fn standing_for_lines(mut self, keys: BTreeSet<String>) -> PolicyChange {
+        self.edited = keys;
+        self
     }
 
-    pub(crate) fn describe(&self) -> String {
-        self.edits.describe()
+    /// Gives the entries of these names a new version with the same value, which ends the members' pending edits.
+    pub(crate) fn renewing(mut self, names: &PolicyEdits, policy: &Policy) -> PolicyChange {
+        for (key, entry) in &policy.settings {
+            if names.settings.contains_key(key) {
+                self.edits.settings.insert(key.clone(), entry.value.clone());
+                self.edited.retain(|it| it != key || entry.is_edit);
+            }
+        }
+        for (name, entry) in &policy.users {
+            if names.users.contains_key(name) {
+                self.edits.users.insert(name.clone(), entry.value.clone());
+            }
+        }
+        self
     }
 
     fn applied_to(&self, old: &Policy, wall_ms: i64) -> Policy {
@@ -110,7 +121,7 @@ impl PolicyChange {
             for (name, value) in changes {
                 let entry = entries.entry(name.clone()).or_default();
                 (entry.version, entry.value) = (new.version, value.clone());
-                entry.is_edit = self.is_edit;
+                entry.is_edit = self.edited.contains(name);
             }
         }
         new.subtree_acls.extend(self.subtree_acls.clone());

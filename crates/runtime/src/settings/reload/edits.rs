@@ -26,7 +26,11 @@ pub(super) fn apply(
     }
     for (key, value) in &settings {
         check_reloadable(key)?;
-        sources.set(key, value.as_deref(), policy)?;
+        match value.as_deref() {
+            Some(value) if !edits.defaults.contains(key) => sources.set(key, value, policy),
+            None if edits.keeps_policy => sources.end_override(key, policy),
+            default => sources.unset(key, default, policy),
+        }?;
     }
     Ok(settings.into_keys().collect())
 }

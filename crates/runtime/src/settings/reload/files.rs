@@ -4,7 +4,7 @@ use crate::security::file_modes::{NOT_OWNER, OTHERS, restrict, secrets_in};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use zooid_config::OVERRIDES_FILE;
-use zooid_config::internal::{LAST_READ_FILE, SavedFiles, USERS_FILE};
+use zooid_config::internal::{EDITS_FILE, LAST_READ_FILE, SavedFiles, USERS_FILE};
 use zooid_store::AtomicFile;
 
 /// A file whose content must change.
@@ -46,7 +46,7 @@ pub(super) fn check_writable(data_dir: &Path, files: &SavedFiles) -> Result<(), 
 }
 
 /// A server can start after any step: the users precede the overrides that name their file, and an edit counts as read
-/// only once it is saved.
+/// only once it is saved, with what an undo needs.
 fn outdated<'a>(data_dir: &Path, files: &'a SavedFiles) -> impl Iterator<Item = Outdated<'a>> {
     let has_secrets = !secrets_in(&files.overrides).is_empty();
     let file = |name: &str, content: &'a [u8], mode, denied| Outdated {
@@ -67,8 +67,12 @@ fn outdated<'a>(data_dir: &Path, files: &'a SavedFiles) -> impl Iterator<Item = 
         if has_secrets { NOT_OWNER } else { 0 },
     );
     let last_read = file(LAST_READ_FILE, &files.last_read, 0o640, OTHERS);
-    (users.into_iter().chain([overrides, last_read]))
-        .filter(|file| fs::read(&file.path).unwrap_or_default() != file.content)
+    let edits = file(EDITS_FILE, &files.edits, 0o600, OTHERS);
+    ([edits]
+        .into_iter()
+        .chain(users)
+        .chain([overrides, last_read]))
+    .filter(|file| fs::read(&file.path).unwrap_or_default() != file.content)
 }
 
 impl Outdated<'_> {

@@ -17,6 +17,12 @@ pub struct Edits {
     pub user: Option<UserEdit>,
     /// Refuses the reload if it would also apply other changes to the configuration file.
     pub is_exclusive: bool,
+    /// The keys whose new value is the default that replaces a line, because they were to be unset.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) defaults: BTreeSet<String>,
+    /// Whether `None` only ends a local override, and leaves the policy in force.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_policy: bool,
 }
 
 /// A SASL user's new password hashes, or its removal.
@@ -104,6 +110,9 @@ pub struct PolicyPlan {
     pub hints_for_0_1_2: BTreeMap<String, BTreeSet<i64>>,
     /// The keys to unset that only its configuration sets.
     pub only_in_file: BTreeSet<String>,
+    /// The keys to unset whose line a default can replace, or has replaced. `None` from a release without
+    /// the private fields of [`Edits`], which it would refuse.
+    pub defaults: Option<BTreeMap<String, String>>,
     /// The value and the source of each reloadable setting afterwards, by key.
     pub sources: BTreeMap<String, (String, String)>,
 }

@@ -156,7 +156,15 @@ impl Reloader {
                 tracing::warn!("{}", line.warning());
             }
             self.logged.clone_from(&summary.overridden);
-            *server.runtime().access.write() = Some(summary.into());
+            let edits = summary.overriding_edits();
+            let old = server.runtime().access.write().replace(summary.into());
+            if !edits.is_empty() && edits != old.unwrap_or_default().overriding_edits() {
+                let edits = edits.describe();
+                tracing::warn!(
+                    edits,
+                    "edits override the policy on this member, until you undo them or all members have them"
+                );
+            }
             self.summarised = inputs;
         }
     }
@@ -232,12 +240,7 @@ impl Reloader {
         commit::PolicyChange::of_overrides(saved)
     }
 
-    fn validate(
-        &self,
-        server: &Server,
-        edits: &Edits,
-        committed: Option<i64>,
-    ) -> Result<Validated, String> {
+    fn validate(&self, server: &Server, edits: &Edits) -> Result<Validated, String> {
         let (policy, member) = current(server);
         Request {
             server,
@@ -245,11 +248,11 @@ impl Reloader {
             member: &member,
             edits,
         }
-        .validate(committed, &self.hasher)
+        .validate(&self.hasher)
     }
 
     pub(crate) fn plan(&self, server: &Server, edits: &Edits) -> Result<Plan, String> {
-        let validated = self.validate(server, edits, None)?;
+        let validated = self.validate(server, edits)?;
         files::check_writable(&server.config().data_dir, validated.next.sources.saved())?;
         Ok(validated.plan)
     }
@@ -261,7 +264,7 @@ impl Reloader {
         fingerprint: &str,
         id: u64,
     ) -> Result<(), String> {
-        let validated = self.validate(server, edits, None)?;
+        let validated = self.validate(server, edits)?;
         if fingerprint != validated.plan.fingerprint {
             return Err(
                 "the configuration changed during this reload: run the command again".to_owned(),
@@ -277,19 +280,19 @@ impl Reloader {
         edits: Option<&Edits>,
         version: i64,
     ) -> Result<(), String> {
-        if let Some(edits) = edits {
-            let validated = self.validate(server, edits, Some(version))?;
-            return self.switch(server, edits, validated, 0);
+        // An unread edit of the same name would otherwise undo the command at the next start.
+        let (policy, member) = current(server);
+        let text = files::read_config(member.values.file());
+        if let Ok(on_disk) = text.and_then(|text| member.read_sources(text.as_deref())) {
+            let mut sources = Arc::unwrap_or_clone(member.sources);
+            sources.discard_edits_before(&on_disk, &policy, version);
+            set_sources(server, sources);
+            self.follow_policy(server);
         }
-        // An edit of the same name would otherwise undo the command at the next start. This changes no value.
-        let no_edits = Edits {
-            is_exclusive: true,
-            ..Edits::default()
-        };
-        if let Ok(validated) = self.validate(server, &no_edits, Some(version)) {
-            policy_state(&server.shared).configure(&server.shared, validated.next);
+        match edits {
+            Some(edits) => self.switch(server, edits, self.validate(server, edits)?, 0),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     fn switch(

@@ -3,7 +3,7 @@
 use crate::platform::file_stamp::FileStamp;
 use std::time::{Duration, Instant};
 
-/// A tool that writes in place empties the file first, and reading it then would remove all its users from the policy.
+/// A tool that writes in place empties the file first, and reading it then would refuse its users.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);
 
 /// The states of the files with users.

@@ -22,8 +22,10 @@ pub(crate) struct AccessSummary {
     pub(super) overridden: Vec<OverriddenLine>,
     /// The overrides that only this member has.
     pub(crate) local_changes: PolicyEdits,
-    /// The edits of the operator's files that the policy has yet to get.
-    pub(crate) uncommitted_edits: PolicyEdits,
+    /// The changed lines of the names that the policy holds.
+    pub(crate) pending_edits: PolicyEdits,
+    /// Those of them that are not among `local_changes`, because they change no value.
+    pub(crate) idle_edits: PolicyEdits,
 }
 
 impl AccessSummary {
@@ -32,6 +34,7 @@ impl AccessSummary {
         let sources = &member.sources;
         let (stored, jaas) = (sources.users(policy), jaas_users(&member.config.sasl));
         let local_changes = sources.local_changes(policy);
+        let idle_edits = sources.idle_edits(policy);
         let overridden = sources.overridden(policy);
         let mut rules = login_rules(member, policy);
         for name in stored.keys().chain(&jaas) {
@@ -55,6 +58,7 @@ impl AccessSummary {
             overridden: overridden.iter().map(|it| it.name.clone()).collect(),
             stricter: stricter.map(|it| it.name.clone()).collect(),
             local_changes: fingerprints_of(&local_changes, policy),
+            idle_edits: fingerprints_of(&idle_edits, policy),
             java_lines: member
                 .missing_lines(&file.and_then(|it| fs::read(it).ok()).unwrap_or_default()),
             java_users: stored
@@ -70,8 +74,17 @@ impl AccessSummary {
             users: user_sources(member, policy, &stored, &jaas),
             overridden,
             local_changes,
-            uncommitted_edits: sources.uncommitted_edits(policy),
+            pending_edits: sources.pending_edits(policy),
+            idle_edits,
         }
+    }
+
+    /// The edits that override the policy on this member.
+    pub(super) fn overriding_edits(&self) -> PolicyEdits {
+        let mut edits = self.pending_edits.clone();
+        (edits.settings).retain(|key, line| self.local_changes.settings.get(key) == Some(line));
+        (edits.users).retain(|name, lines| self.local_changes.users.get(name) == Some(lines));
+        edits
     }
 }
 

@@ -34,12 +34,8 @@ pub(super) struct Validated {
 }
 
 impl Request<'_> {
-    /// Reads the files. `committed` is the version of the policy that this command has just created.
-    pub(super) fn validate(
-        &self,
-        committed: Option<i64>,
-        hasher: &RandomState,
-    ) -> Result<Validated, String> {
+    /// Reads the files.
+    pub(super) fn validate(&self, hasher: &RandomState) -> Result<Validated, String> {
         let Request {
             server,
             policy,
@@ -48,8 +44,11 @@ impl Request<'_> {
         } = *self;
         let text = files::read_config(member.values.file())?;
         let mut on_disk = member.read_sources(text.as_deref())?;
-        if let Some(version) = committed {
-            on_disk.discard_edits_before(policy, version);
+        let (only, mut unread) = (self.only_keys(), Vec::new());
+        if let Some(keys) = &only {
+            let later = std::mem::replace(&mut on_disk, MemberSources::clone(&member.sources));
+            on_disk.take_lines(&later, keys);
+            unread = unread_keys(&on_disk, &later);
         }
         let to_unset = edits
             .settings
@@ -62,9 +61,15 @@ impl Request<'_> {
                 .filter(|key| on_disk.is_only_in_file(key, policy))
                 .cloned(),
         );
+        let defaults = to_unset.clone().filter_map(|key| {
+            Some((
+                key.clone(),
+                on_disk.default_for_unset(key, policy)?.to_owned(),
+            ))
+        });
         let mut sources = on_disk.clone();
         let keys = edits::apply(&mut sources, edits, &member.config, policy)?;
-        let reloaded = member.reload(text.as_deref(), sources, policy);
+        let reloaded = member.reload(text.as_deref(), sources, policy, only.as_ref());
         let (next, reloaded) = reloaded.map_err(|error| error.to_string())?;
         self.check_changes(&reloaded, &keys)?;
         let slot = server.shared.live_config.reserve(&next.config);
@@ -90,7 +95,7 @@ impl Request<'_> {
         let mut plan = Plan {
             id,
             members: members.unwrap_or_default().into_keys().collect(),
-            // It omits the changes, because another member may commit the same edit before this one applies it.
+            // It omits the changes, because the policy may change a value before this member applies them.
             fingerprint: format!(
                 "{:x}",
                 hasher.hash_one((on_disk.operator_lines(), &needs_restart))
@@ -110,6 +115,7 @@ impl Request<'_> {
                 enables_sasl: edits.user.is_some() && keys.contains(edits::SASL_PROVIDER_KEY),
                 sources: next.describe_settings(policy),
                 only_in_file,
+                defaults: Some(defaults.collect()),
                 ..PolicyPlan::default()
             }),
         };
@@ -117,18 +123,49 @@ impl Request<'_> {
             .extend(check_process(&member.config, &reloaded, &keys)?);
         plan.warnings
             .extend(self.side_effects(&plan, &removed_users));
-        let [lines, _] = on_disk.operator_lines();
-        for key in to_unset.filter(|key| lines.contains_key(*key)) {
-            (plan.warnings).push(format!(
-                "{key} now has the value of its line in the configuration"
-            ));
-        }
+        plan.warnings.extend(self.explain_unset(&next.sources));
+        plan.warnings.extend(unread.iter().map(|key| {
+            format!(
+                "{key} has changed in the configuration file: run `zooid reload` to apply that too"
+            )
+        }));
         Ok(Validated {
             plan,
             next,
             keys,
             removed_users,
         })
+    }
+
+    /// The keys of a command that sets or unsets, and so leaves the edits of other keys unread.
+    fn only_keys(&self) -> Option<BTreeSet<String>> {
+        let Edits {
+            settings,
+            user,
+            is_exclusive,
+            ..
+        } = self.edits;
+        (!settings.is_empty() && user.is_none() && !is_exclusive)
+            .then(|| settings.keys().cloned().collect())
+    }
+
+    /// Says what applies to each unset key that has a line.
+    fn explain_unset(&self, next: &MemberSources) -> Vec<String> {
+        let ([lines, _], overridden) = (next.operator_lines(), next.overridden(self.policy));
+        let mut warnings = Vec::new();
+        for (key, value) in &self.edits.settings {
+            if self.edits.defaults.contains(key) {
+                warnings.push(format!("{key} now has its default as a run-time value, because the server does not delete its line"));
+            } else if value.is_none()
+                && lines.contains_key(key)
+                && overridden.iter().all(|it| it.name != *key)
+            {
+                warnings.push(format!(
+                    "{key} now has the value of its line in the configuration"
+                ));
+            }
+        }
+        warnings
     }
 
     /// Refuses an edit that needs a restart, and a change that an exclusive command would apply in passing.
@@ -164,9 +201,14 @@ impl Request<'_> {
         on_disk: MemberSources,
     ) -> Vec<String> {
         let is_command = self.edits.user.is_some() || !self.edits.settings.is_empty();
-        let is_unchanged = on_disk.operator_lines() == self.member.sources.operator_lines();
-        let before = (is_command && is_unchanged)
-            .then(|| self.member.reload(text, on_disk, self.policy).ok());
+        let only = self.only_keys();
+        let is_unchanged =
+            only.is_some() || on_disk.operator_lines() == self.member.sources.operator_lines();
+        let before = (is_command && is_unchanged).then(|| {
+            self.member
+                .reload(text, on_disk, self.policy, only.as_ref())
+                .ok()
+        });
         let mut known = before
             .flatten()
             .map(|(_, it)| it.warnings)
@@ -202,6 +244,15 @@ impl Request<'_> {
         }
         warnings
     }
+}
+
+/// The settings whose lines differ in a later read of the files.
+fn unread_keys(sources: &MemberSources, later: &MemberSources) -> Vec<String> {
+    let ([old, _], [new, _]) = (sources.operator_lines(), later.operator_lines());
+    let keys = BTreeSet::from_iter(old.keys().chain(new.keys())).into_iter();
+    keys.filter(|key| old.get(*key) != new.get(*key))
+        .cloned()
+        .collect()
 }
 
 fn changes(reloaded: &ReloadedConfig, needs_restart: bool) -> Vec<Change> {
