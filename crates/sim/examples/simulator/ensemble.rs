@@ -10,9 +10,6 @@
 //!
 //! `simulator defaults` has the same options, and runs only ensembles with the shipped defaults.
 //! With `--hours N`, either command continues past failures until N ensemble-hours have passed.
-//!
-//! Seed 961752 fails, and is contrived: a voter loses power before its first frame on an observer's connection, which
-//! then stays half open. The simulated network lacks the TCP timeouts that end it.
 
 use std::ops::Range;
 use std::process::ExitCode;

@@ -66,6 +66,8 @@ enum Event {
     DialEnds(LinkId),
     /// Data or a close arrives at one side.
     Link(LinkId, usize),
+    /// The kernel sends again what was lost on its way to this side.
+    Retransmit(LinkId, usize),
     /// A server's timer fires.
     Wake(usize, u64),
     /// Disk operations of one incarnation of a server complete.
@@ -381,6 +383,7 @@ impl Simulation {
             Event::Accepted(link) => self.accepted(link),
             Event::DialEnds(link) => self.dial_ends(link),
             Event::Link(link, side) => self.link_due(link, side),
+            Event::Retransmit(link, side) => self.retransmit(link, side),
             Event::Wake(s, at) => self.wake(s, at),
             Event::Disk(s, life) if lives(self, s, life) => self.disk_done(s),
             Event::Snapshot(s, life) if lives(self, s, life) => {
@@ -450,6 +453,7 @@ impl Simulation {
             Event::Dialed(link) => (2, link, 0),
             Event::DialEnds(link) => (3, link, 0),
             Event::Link(link, side) => (4, link, side as u64),
+            Event::Retransmit(link, side) => (4, link, 2 + side as u64),
             Event::Wake(s, at) => (5, s as u64, at),
             Event::Disk(s, life) => (6, s as u64, life),
             Event::Start(s, life) => (9, s as u64, life),

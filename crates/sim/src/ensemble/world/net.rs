@@ -27,6 +27,8 @@ struct Pipe {
     sent: u64,
     /// Whether an [`Event::Link`] is scheduled for the first segment.
     awaited: bool,
+    /// Whether an [`Event::Retransmit`] is scheduled.
+    retransmits: bool,
 }
 
 /// A connection: side 0 dialed, side 1 accepted.
@@ -73,6 +75,9 @@ const NETWORK: u64 = 0x3A4;
 
 /// The time until the first retransmission of a SYN, which doubles each time, µs.
 const SYN_TIMEOUT_US: u64 = 1_000_000;
+
+/// The interval at which unacknowledged bytes are sent again, once the kernel has backed off, µs.
+const RETRANSMISSION_INTERVAL_US: u64 = 30_000_000;
 
 impl Net {
     pub(super) fn new(servers: usize) -> Net {
@@ -376,6 +381,14 @@ impl Simulation {
         }
     }
 
+    /// Sends again to a side that is gone. It reads nothing, so the content does not matter.
+    pub(super) fn retransmit(&mut self, id: LinkId, side: usize) {
+        if let Some(link) = self.net.links.get_mut(&id) {
+            link.pipes[side].retransmits = false;
+            self.put(id, side, 0, Segment::Bytes(Vec::new()));
+        }
+    }
+
     /// Delivers the segments that are due on one side.
     pub(super) fn link_due(&mut self, id: LinkId, side: usize) {
         let now = self.now_us;
@@ -390,7 +403,7 @@ impl Simulation {
         }
         let Some(conn) = link.ends[side] else {
             // The process is gone. A running host resets the connection; a powered-off one stays
-            // silent.
+            // silent, and resets it at the first retransmission after its return.
             let other = link.ends[1 - side];
             let had_bytes = !link.pipes[side].segments.is_empty();
             link.pipes[side].segments.clear();
@@ -400,6 +413,8 @@ impl Simulation {
                 let delay = self.delay_us(to, from, hash(now, id, side as u64));
                 self.count_coverage("bytes for a server that died");
                 self.put(id, 1 - side, delay, Segment::End);
+            } else if had_bytes && !std::mem::replace(&mut link.pipes[side].retransmits, true) {
+                self.after(RETRANSMISSION_INTERVAL_US, Event::Retransmit(id, side));
             }
             return;
         };
