@@ -9,7 +9,7 @@ use crate::keys::Key;
 use crate::load::{ConfigSources, Overrides, gather_with};
 use crate::member_sources::{MemberSources, OverriddenLine};
 use crate::policy::{Policy, is_access_setting, is_login_setting, is_replicated};
-use crate::problem::{ConfigError, ValueOrigin};
+use crate::problem::{ConfigError, ValueOrigin, Warning};
 use crate::reload::{ActiveValues, ReloadedConfig, rebuild, valid};
 use crate::reloadable::{OVERRIDES_FILE, is_reloadable, is_users_file, with_override};
 use crate::saved_files::{PASSWORD_FILE_KEY, parse_overrides};
@@ -163,6 +163,12 @@ impl MemberConfig {
                 .map(OverriddenLine::warning),
         );
         reloaded.warnings.extend(sources.ignored_deletions(policy));
+        // The overrides alone do not show that a value is the default of an `--unset`.
+        for line in sources.overridden(policy).iter().filter(|it| it.is_unset) {
+            let is_about_line = |it: &Warning| it.key.as_ref() == Some(&line.name);
+            reloaded.warnings.retain(|it| !is_about_line(it));
+            reloaded.warnings.push(line.warning());
+        }
         reloaded.changes.retain(|it| {
             it.key != PASSWORD_FILE_KEY
                 || !it.old.iter().chain(&it.new).any(|path| is_users_file(path))

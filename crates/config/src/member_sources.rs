@@ -14,8 +14,8 @@ use crate::policy::{Policy, is_access_setting, is_replicated, is_stricter};
 use crate::precedence::{Changes, Decision, Kind, Layers, Lines, MarkedLines, Marker};
 use crate::problem::{ValueOrigin, Warning, WarningSeverity};
 use crate::reloadable::{
-    OVERRIDES_FILE, USERS_FILE, add_overrides, default_override, explain_override, is_reloadable,
-    shown,
+    OVERRIDES_FILE, USERS_FILE, add_overrides, default_override, explain_default, explain_override,
+    is_reloadable, shown,
 };
 use crate::saved_files::{self, LAST_READ_FILE, LastRead, PASSWORD_FILE_KEY, SavedFiles};
 use crate::values::{Value, Values};
@@ -57,6 +57,8 @@ pub struct OverriddenLine {
     pub explanation: String,
     /// Whether the line would refuse clients that the value in force admits.
     pub is_stricter: bool,
+    /// Whether `--unset` has replaced it with the default.
+    pub is_unset: bool,
 }
 
 impl PolicyEdits {
@@ -389,6 +391,14 @@ impl MemberSources {
         edits
     }
 
+    /// The operator's lines of the names that the policy holds.
+    pub fn held_lines(&self, policy: &Policy) -> PolicyEdits {
+        PolicyEdits {
+            settings: self.settings.held_lines(policy),
+            users: self.users.held_lines(policy),
+        }
+    }
+
     /// The operator's lines that have no effect.
     pub fn overridden(&self, policy: &Policy) -> Vec<OverriddenLine> {
         [
@@ -402,9 +412,14 @@ impl MemberSources {
         let overridden = self.settings.overridden(policy).into_iter();
         let lines = overridden.filter_map(|(name, value)| {
             let value = value?;
+            let (line, is_unset) = (self.settings.line(&name)?, self.has_default(&name, policy));
             Some(OverriddenLine {
-                explanation: explain_override(&name, &value),
-                is_stricter: is_stricter(&name, self.settings.line(&name)?, &value),
+                explanation: match is_unset {
+                    true => explain_default(&name, line),
+                    false => explain_override(&name, &value),
+                },
+                is_stricter: is_stricter(&name, line, &value),
+                is_unset,
                 name,
             })
         });
@@ -424,7 +439,7 @@ impl MemberSources {
                     "its lines in {file} have no effect, because a command has removed it. Delete them, or run `zooid user add {name}`"
                 ),
             };
-            OverriddenLine { name: format!("user {name}"), explanation, is_stricter: false }
+            OverriddenLine { name: format!("user {name}"), explanation, is_stricter: false, is_unset: false }
         });
         lines.collect()
     }
@@ -485,13 +500,8 @@ impl MemberSources {
     /// Overrides a setting on this member.
     ///
     /// # Errors
-    /// The value is empty where that is no value, or the new password file is invalid.
+    /// The new password file is invalid.
     pub fn set(&mut self, name: &str, value: &str, policy: &Policy) -> Result<(), String> {
-        if value.is_empty() && is_misspelt(name, value) {
-            return Err(format!(
-                "{name}: expected a value; to end its override, use --unset"
-            ));
-        }
         self.unset.remove(name);
         self.set_local(name, Some(value), policy)
     }
@@ -565,20 +575,30 @@ impl MemberSources {
     /// A line that is read-only belongs to a tool, so the command leaves it in force.
     pub fn default_for_unset(&self, name: &str, policy: &Policy) -> Option<&'static str> {
         let line = self.configured.iter().find(|it| it.name == name)?;
-        let default = default_override(name)?;
-        let applies = match policy.settings.get(name) {
-            _ if self.is_only_in_file(name, policy) => {
-                matches!(&line.origin, ValueOrigin::File { path, .. } if os::is_writable(path))
-            }
-            Some(entry) => {
-                entry.is_edit && entry.value.as_deref() == Some(default) && line.text != default
-            }
-            None => {
-                self.unset.contains(name)
-                    && self.settings.decide(name, policy) == Decision::Local(Some(default))
-            }
+        let applies = match self.is_only_in_file(name, policy) {
+            true => matches!(&line.origin, ValueOrigin::File { path, .. } if os::is_writable(path)),
+            false => self.has_default(name, policy),
         };
-        applies.then_some(default)
+        default_override(name).filter(|_| applies)
+    }
+
+    /// Whether an `--unset` has replaced the operator's line with the default.
+    fn has_default(&self, name: &str, policy: &Policy) -> bool {
+        let Some(default) = default_override(name) else {
+            return false;
+        };
+        let is_local = self.unset.contains(name)
+            && self.settings.decide(name, policy) == Decision::Local(Some(default));
+        let is_shared = (policy.settings.get(name))
+            .is_some_and(|it| it.is_edit && it.value.as_deref() == Some(default));
+        (is_local || is_shared) && self.settings.line(name) != Some(default)
+    }
+
+    /// The names whose local changes stand for the operator's lines, once the policy adopts them.
+    pub fn edited_names(&self, policy: &Policy) -> BTreeSet<String> {
+        let PolicyEdits { settings, users } = self.pending_edits(policy);
+        let edited = settings.into_keys().chain(users.into_keys());
+        edited.chain(self.unset.iter().cloned()).collect()
     }
 
     /// Overrides a user on this member. `seed` gives a first user the same decoy on all members.

@@ -256,6 +256,13 @@ impl Layers {
         })
     }
 
+    pub(crate) fn held_lines(&self, policy: &Policy) -> Changes {
+        self.select(policy, |name| {
+            self.held(name, policy)?;
+            Some(self.line(name).map(str::to_owned))
+        })
+    }
+
     /// The changed lines of the names that the policy holds, whether or not they change a value.
     pub(crate) fn pending_edits(&self, policy: &Policy) -> Changes {
         self.select(policy, |name| {

@@ -126,29 +126,37 @@ pub(crate) fn shown(name: &str, value: &str) -> String {
     lookup::find(name).map_or_else(|| value.to_owned(), |spec| display_value(spec, value))
 }
 
-/// The override that gives a setting its default despite a line. It is empty where no value says the same.
-///
-/// Returns `None` if earlier releases would not start with that override.
+/// The override that gives a setting its default despite a line, or `None` if no valid value does.
 pub(crate) fn default_override(name: &str) -> Option<&'static str> {
     let spec = lookup::find(name)?;
-    match spec.key {
-        Key::AuthProvider | Key::SaslPasswordFile => None,
-        Key::ApiAccess => Some(""),
-        _ => Some(spec.default),
-    }
+    let default = match spec.key {
+        Key::AuthProvider | Key::SaslPasswordFile => return None,
+        // Its default admits more than the same word does.
+        Key::ApiAccess => "",
+        _ => spec.default,
+    };
+    (!is_misspelt(name, default)).then_some(default)
 }
 
 /// Says why the operator's line of `name` has no effect, and how it applies again.
 pub(crate) fn explain_override(name: &str, in_force: &str) -> String {
-    let mut text = format!(
-        "has no effect, because a run-time change has set {name}={}. To keep that value, delete or correct this line. To \
-         use this line, run `zooid reload --unset {name}`",
-        shown(name, in_force)
-    );
-    if default_override(name) == Some(in_force) {
-        text += ", or --set its value if that command has set this default";
-    }
-    text
+    let value = match in_force {
+        "" => format!("cleared {name}"),
+        value => format!("set {name}={}", shown(name, value)),
+    };
+    format!(
+        "has no effect, because a run-time change has {value}. To keep that value, delete or correct this line. To use this \
+         line, run `zooid reload --unset {name}`"
+    )
+}
+
+/// Likewise, if `--unset` has put the default in the line's place. Repeating that command would change nothing.
+pub(crate) fn explain_default(name: &str, line: &str) -> String {
+    format!(
+        "has no effect, because --unset has set the default. To keep the default, delete this line. To use this line, run \
+         `zooid reload --set {name}={}`",
+        shown(name, line)
+    )
 }
 
 /// Adds the content of [`OVERRIDES_FILE`], which takes precedence over the sources added so far.
@@ -166,15 +174,14 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
         // The server's own file has the users of the operator's.
         let extends_line = spec.key == Key::SaslPasswordFile && is_users_file(&value);
         if let Some(weaker) = weaker.filter(|weaker| weaker.text != value && !extends_line) {
-            let (origin, text) = (weaker.origin.clone(), explain_override(&key, &value));
+            let (origin, mut text) = (weaker.origin.clone(), explain_override(&key, &value));
+            // Only the policy shows whether this is the default of an `--unset`.
+            if default_override(&key) == Some(&value) {
+                text += ", and follow any warning that it prints";
+            }
             values.warn(WarningSeverity::Warning, Some(&origin), Some(&key), text);
         }
-        // An empty value that would be invalid stands for a computed default.
-        if value.is_empty() && default_override(&key) == Some("") && is_misspelt(&key, "") {
-            values.copy_from(&Values::default(), spec.key, &key);
-        } else {
-            values.add_file_entry(key, value, origin);
-        }
+        values.add_file_entry(key, value, origin);
     }
 }
 

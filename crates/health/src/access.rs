@@ -238,6 +238,13 @@ fn check_policy(report: &AccessReport, has_rules: bool, add: &mut impl FnMut(Lev
 /// Reports where a member's files differ from the policy.
 fn check_files(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
     if !report.stricter.is_empty() {
+        let options = report
+            .stricter
+            .iter()
+            .map(|key| match report.unset.contains(key) {
+                true => format!("--set {key}=VALUE"),
+                false => format!("--unset {key}"),
+            });
         add(
             Level::Risk,
             &format!(
@@ -245,8 +252,8 @@ fn check_files(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
                 join(&report.stricter)
             ),
             &format!(
-                "return to the configuration with `zooid reload --unset {}`. To keep the change, delete the line and reload",
-                report.stricter.join(" --unset ")
+                "return to the configuration with `zooid reload {}`. To keep the change, delete the line and reload",
+                Vec::from_iter(options).join(" ")
             ),
         );
     }
@@ -280,10 +287,10 @@ fn check_files(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
         add(
             Level::Note,
             &format!(
-                "has changes that a new disk would lose: {}",
+                "has local overrides that a new disk would lose: {}",
                 join(report.local_changes.keys())
             ),
-            "they join the policy once all members have them. Otherwise repeat or undo them with `zooid reload` or `zooid user`",
+            "they join the policy once all members have them. Otherwise undo the edit or the command",
         );
     }
 }

@@ -91,10 +91,12 @@ pub struct AccessReport {
     pub overridden: Vec<String>,
     /// Those of the settings whose lines would refuse clients that the member admits.
     pub stricter: Vec<String>,
+    /// Those of `stricter` whose lines an `--unset` has replaced with the default.
+    pub unset: Vec<String>,
     /// The fingerprints of the changes that are not in the policy, by setting or for all `users`.
     pub local_changes: BTreeMap<String, u32>,
-    /// Likewise, of the edited lines that change no value.
-    pub idle_edits: BTreeMap<String, u32>,
+    /// Likewise, of its lines for the names that the policy holds.
+    pub held_lines: BTreeMap<String, u32>,
     /// Whether Apache ZooKeeper would have other access rules with its files.
     pub differs_under_java: bool,
     /// For an administrator: each rule, without secrets.

@@ -153,7 +153,8 @@ impl Reload {
         let is_supported = (plans.iter()).all(|it| it.is_some_and(|it| it.defaults.is_some()));
         let (mut edits, mut is_changed) = (self.edits.clone(), false);
         for key in self.keys_to_unset() {
-            if is_supported && self.is_one_member() {
+            // The policy adopts each override of a sole member at once.
+            if is_supported && self.scope == Scope::Local && self.plans[0].1.members.len() > 1 {
                 unset_only_overrides(&mut edits);
                 return Ok(Some(edits));
             }
@@ -164,8 +165,8 @@ impl Reload {
                     Option::<Vec<_>>::from_iter(plans.iter().map(|it| default_of((*it)?)));
                 Some(defaults.and_then(|mut all| all.pop()).with_context(|| {
                     format!(
-                        "nothing was changed: --unset returns to the configuration, which sets {key}. Remove {key} there and run \
-                         `zooid reload`, or override it with --set"
+                        "nothing was changed: the configuration sets {key}, and --unset needs a writable zoo.cfg on every member and \
+                         a fixed default to override that. Remove {key} there and run `zooid reload`, or override it with --set"
                     )
                 })?)
             } else {
@@ -193,11 +194,6 @@ impl Reload {
         lifted.map(|it| it.key.as_str()).collect()
     }
 
-    /// Whether it changes one member of an ensemble. A standalone server is its own ensemble.
-    fn is_one_member(&self) -> bool {
-        self.scope == Scope::Local && self.plans[0].1.id.is_some()
-    }
-
     fn enables_secret_passwords(&self) -> bool {
         let mut changes = self.plans.iter().flat_map(|(_, plan)| &plan.changes);
         changes.any(|it| {
@@ -219,7 +215,7 @@ impl Reload {
     pub(crate) fn changes_policy(&self) -> bool {
         let is_shared =
             self.edits.user.is_some() || self.edits.settings.keys().any(|key| is_replicated(key));
-        is_shared && !self.is_one_member()
+        is_shared && (self.scope != Scope::Local || self.plans[0].1.id.is_none())
     }
 
     /// Whether the members that are down get all edits when they return.

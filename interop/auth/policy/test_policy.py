@@ -251,9 +251,9 @@ def test_a_rollback_and_an_upgrade_keep_a_canary_on_its_member(deploy):
     d.zooid("user", "add", "guest", input="other")
     d.zooid("reload", "--set", f"{REQUIRE}=true")
     for one in d.running():
-        one.configure({"api.access": "all", "maxTreeBytes": 50_000_000})
+        one.configure({"api.access": "all", "log.level": "debug", "superUser": "ann"})
     d.zooid("reload")
-    d.zooid("reload", "--unset", "api.access", "--unset", "maxTreeBytes")
+    d.zooid("reload", "--unset", "api.access", "--unset", "log.level", "--unset", "superUser")
     canary.configure({REQUIRE: "false"})
     canary.zooid("passwd", f"{CONF}/users", "guest", input="guest")
     canary.zooid("reload", "--local", "-c", CONFIG)

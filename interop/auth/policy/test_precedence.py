@@ -133,7 +133,7 @@ def test_a_canary_changes_one_member_until_it_is_undone(deploy):
     for host in d.running():
         host.configure({REQUIRE: "false"})
     d.zooid("reload")
-    eventually(lambda: any(re.search("WARN.*replaced the access setting of a command", host.log()) for host in d.running()), "a member warns")
+    eventually(lambda: any(re.search("WARN.*replaced the access setting", host.log()) for host in d.running()), "a member warns")
 
 
 def test_unset_gives_the_default_for_a_line_of_a_writable_file(deploy):
@@ -144,7 +144,7 @@ def test_unset_gives_the_default_for_a_line_of_a_writable_file(deploy):
     before, unset = operator_files(d), ("reload", "--unset", "maxClientCnxns", "--unset", "leaderPriority")
     assert "Changes" not in d.hosts[1].zooid(*unset, "--local", "-c", CONFIG).stdout
     output = d.zooid(*unset).stdout
-    assert "leaderPriority: 7 -> 0" in output and "maxClientCnxns now has its default as a run-time value" in output
+    assert "leaderPriority: 7 -> 0" in output and "the default of maxClientCnxns applies as a run-time value" in output
     restart(d.hosts[1])
     assert "Changes" not in d.zooid(*unset).stdout and connection_limits(d) == [60] * 3 and operator_files(d) == before
     d.zooid("reload", "--set", "maxClientCnxns=60")
@@ -155,8 +155,8 @@ def test_unset_gives_the_default_for_a_line_of_a_writable_file(deploy):
     assert "To lift that rule, add --force" in d.zooid("reload", "--unset", REQUIRE, check=False).stderr
     assert admits(d.hosts[1].ip, None) is False
     d.zooid("reload", "--unset", REQUIRE, "--force")
-    d.zooid("reload", "--unset", REQUIRE)
-    assert admits(d.hosts[1].ip, None)
+    assert f"`zooid reload --set {REQUIRE}=true`" in d.zooid("reload", "--unset", REQUIRE).stdout
+    assert admits(d.hosts[1].ip, None) and f"--set {REQUIRE}=VALUE" in status(d)
     (d.hosts[2].conf / "zoo.cfg").chmod(0o444)
     assert "Remove administrators there" in d.zooid("reload", "--unset", "administrators", check=False).stderr
 
@@ -197,7 +197,7 @@ def test_edits_of_the_password_file_apply_beside_the_users_of_the_policy(deploy)
     for host in d.running():
         edit(host, "rotated", "--delete")
         eventually(lambda host=host: "`zooid user remove rotated`" in host.log(), host.log_tail)
-    assert logins(("rotated", "command")) == {True}
+    eventually(lambda: logins(("rotated", "command")) == {True}, "the user still logs in")
     d.zooid("user", "remove", "rotated")
     users = {one["name"]: one["source"] for one in json.loads(d.zooid("user", "list", "--json").stdout)}
     assert users == {"app": "password file", "joiner": "password file", "oncall": "policy"}

@@ -223,10 +223,9 @@ def test_a_password_changes_without_a_refused_login(deploy):
 def test_the_advice_for_a_jaas_user_leads_to_a_rotation(deploy, has_file):
     d = deploy(members=1, login=("app", "secret"))
     host, rotate = d.hosts[1], ("user", "passwd", "billing", "--keep-old")
-    jaas = 'Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required user_other="other" {}; }};'
+    jaas = 'Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required user_app="secret" {}; }};'
     host.install("jaas", jaas.format('user_billing="old"'))
     host.configure({} if has_file else {"sasl.passwordFile": None})
-    d.writer.stop()
     host.stop()
     host.env["SERVER_JVMFLAGS"] = f"-Djava.security.auth.login.config={CONF}/jaas"
     host.start()

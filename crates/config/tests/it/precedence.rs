@@ -213,22 +213,33 @@ fn unset_gives_the_default_once_and_only_for_a_line_that_nothing_has_overridden(
 }
 
 #[test]
-fn unset_gives_a_computed_default() {
-    for (key, line) in [
-        ("waitingBytes.all", "2000000"),
-        ("maxTreeBytes", "2000000"),
-        ("watches.bytes", "2000000"),
+fn a_canary_that_a_command_has_cancelled_takes_part_in_a_later_rollout() {
+    let (mut hosts, mut policy) = ([(); 3].map(|()| Host::new()), new_policy());
+    let line = Values::from([("maxCnxns", 1)]);
+    hosts[0].edit(&line);
+    command(&mut policy, "maxCnxns", Some("2".to_owned()));
+    hosts.iter_mut().for_each(|host| host.start(&policy));
+    for file in [Values::new(), line] {
+        for host in &mut hosts {
+            host.edit(&file);
+            host.start(&policy);
+        }
+        adopt(&mut hosts, &mut policy);
+    }
+    assert_eq!(policy.settings["maxCnxns"].value.as_deref(), Some("1"));
+}
+
+#[test]
+fn unset_has_no_default_that_a_start_would_refuse() {
+    for (key, line, default) in [
+        ("maxClientCnxns", "5", Some("60")),
+        ("api.access", "none", Some("")),
+        ("maxTreeBytes", "2000000", None),
     ] {
-        let (mut host, policy) = (Host::new(), new_policy());
+        let host = Host::new();
         host.configure(&format!("{key}={line}"));
-        host.start(&policy);
-        host.reload(&policy, |sources, policy| {
-            assert!(sources.set(key, "", policy).is_err());
-            sources.unset(key, sources.default_for_unset(key, policy), policy)
-        });
-        assert_eq!(host.value(key, &policy), None);
-        host.start(&policy);
-        assert_eq!(host.value(key, &policy), None);
+        let sources = host.load().1.sources;
+        assert_eq!(sources.default_for_unset(key, &new_policy()), default);
     }
 }
 

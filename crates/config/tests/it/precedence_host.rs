@@ -1,6 +1,6 @@
 //! A member with real files, for the tests of which value is in force.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -61,10 +61,21 @@ pub(crate) fn adopt(hosts: &mut [Host], policy: &mut Policy) {
         }
         Changes::from_iter(own.settings.into_iter().chain(own.users))
     };
-    let (changes, idle) = (
+    let (changes, lines) = (
         common(MemberSources::local_changes),
-        common(MemberSources::idle_edits),
+        common(MemberSources::held_lines),
     );
+    let mut completed = BTreeSet::new();
+    for member in &members {
+        let idle = member.idle_edits(policy);
+        completed.extend(idle.settings.into_keys().chain(idle.users.into_keys()));
+    }
+    for local in members.iter().map(|it| it.local_changes(policy)) {
+        let is_overridden = |name: &str| {
+            local.settings.contains_key(name) || is_user(name) && !local.users.is_empty()
+        };
+        completed.retain(|name| lines.contains_key(name) && !is_overridden(name));
+    }
     let edited = members[0].pending_edits(policy).settings;
     for (name, value) in changes {
         command(policy, &name, value);
@@ -72,7 +83,7 @@ pub(crate) fn adopt(hosts: &mut [Host], policy: &mut Policy) {
             entry.is_edit = edited.contains_key(&name);
         }
     }
-    for name in idle.keys() {
+    for name in &completed {
         policy.version += 1;
         let entry = policy.settings.get_mut(name).or(policy.users.get_mut(name));
         entry.unwrap().version = policy.version;

@@ -85,11 +85,6 @@ impl Model {
         (value != otherwise).then_some(value)
     }
 
-    fn idle_edit(&self, at: usize, name: &str) -> Option<Option<u8>> {
-        let [line, original] = self.lines(at, name);
-        (line != original && self.local_override(at, name).is_none()).then_some(line)
-    }
-
     fn commit(&mut self, name: &'static str, value: Option<u8>, is_command: bool) {
         self.policy.insert(name, value);
         self.by_command.remove(name);
@@ -103,29 +98,38 @@ impl Model {
 
     /// Returns the number of edits that have changed the policy.
     fn adopt(&mut self) -> usize {
-        let common = |of: fn(&Model, usize, &str) -> Option<Option<u8>>, name: &str| {
-            let agree = |name: &str| (1..3).all(|at| of(self, at, name) == of(self, 0, name));
+        let found = NAMES.map(|name| {
             let compared = if is_user(name) {
                 &NAMES[2..]
             } else {
                 &[name][..]
             };
-            of(self, 0, name).filter(|_| compared.iter().all(|it| agree(it)))
-        };
-        let found = NAMES.map(|name| {
+            let all = |test: &dyn Fn(usize, &str) -> bool| {
+                (0..3).all(|at| compared.iter().all(|name| test(at, name)))
+            };
+            let agree =
+                all(&|at, name| self.local_override(at, name) == self.local_override(0, name));
+            let have_same_line = all(&|at, name| {
+                let is_same =
+                    self.held(name).is_none() || self.lines(at, name)[0] == self.lines(0, name)[0];
+                is_same && self.local_override(at, name).is_none()
+            });
+            let is_pending = (0..3)
+                .map(|at| self.lines(at, name))
+                .any(|[line, original]| line != original);
             (
                 name,
-                common(Model::local_override, name),
-                common(Model::idle_edit, name),
+                self.local_override(0, name).filter(|_| agree),
+                have_same_line && is_pending,
             )
         });
         let mut edits = 0;
-        for (name, value, idle) in found {
+        for (name, value, is_completed) in found {
             let [line, original] = self.lines(0, name);
             if let Some(value) = value {
                 edits += usize::from(line != original);
                 self.commit(name, value, line == original);
-            } else if idle.is_some() {
+            } else if is_completed {
                 self.commit(name, self.policy[name], self.by_command.contains(name));
             }
         }

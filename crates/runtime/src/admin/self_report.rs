@@ -205,7 +205,8 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         save_error: hidden(known.save_error.clone()),
         users_error: hidden(known.users_error.clone()),
         local_changes: known.local_changes.clone(),
-        idle_edits: known.idle_edits.clone(),
+        held_lines: known.held_lines.clone(),
+        unset: known.unset.clone(),
         stricter: known.stricter.clone(),
         isolation: Some(isolation(server)),
         differs_under_java: [&known.java_lines, &known.java_users, &blocked]

@@ -26,21 +26,29 @@ pub(crate) enum Adoption {
 /// Asks the other members for their changes, and commits those that all have.
 pub(crate) async fn adopt(server: &Server, summary: &AccessSummary) -> Adoption {
     let policy = policy_state(&server.shared).current();
-    let mut common = summary.report.clone();
-    if !has_changes(&common) {
+    if !has_changes(summary) {
         return Adoption::Decided;
     }
+    let mut common = summary.report.clone();
     let all_answered = retain_common(server, &mut common).await;
-    if !has_changes(&common) {
+    let mut adopted = select(&summary.local_changes, &common.local_changes);
+    // An edit that changes no value is complete once all members have the same line.
+    let completed = select(&summary.idle_edits, &common.held_lines);
+    let has_secret = policy.secret != [0; 32];
+    if has_secret && adopted.is_empty() && completed.is_empty() {
         return Adoption::Decided;
     }
     if !all_answered {
         return Adoption::Undecided;
     }
-    // Without a policy, the members have no secret under which to compare values. An empty change creates one.
-    let (change, adopted) = match policy.secret == [0; 32] {
-        true => Default::default(),
-        false => change_of(summary, &common, &policy),
+    let change = if has_secret {
+        PolicyChange::of_overrides(adopted.clone())
+            .standing_for_lines(summary.edited_names.clone())
+            .renewing(&completed, &policy)
+    } else {
+        // The members could not compare their values. An empty change creates the secret for that.
+        adopted = PolicyEdits::default();
+        PolicyChange::default()
     };
     match change.commit(server, common.version).await {
         Ok(Commit::Done(_)) => {
@@ -64,11 +72,11 @@ pub(crate) async fn adopt(server: &Server, summary: &AccessSummary) -> Adoption 
     }
 }
 
-pub(crate) fn has_changes(report: &AccessReport) -> bool {
-    !report.local_changes.is_empty() || !report.idle_edits.is_empty()
+pub(crate) fn has_changes(summary: &AccessSummary) -> bool {
+    !summary.local_changes.is_empty() || !summary.idle_edits.is_empty()
 }
 
-/// Removes from `own` the changes that another member lacks. Returns whether all members have reported this policy.
+/// Removes from `own` the changes and lines that another member lacks. Returns whether all members have reported this policy.
 async fn retain_common(server: &Server, own: &mut AccessReport) -> bool {
     if server.member().is_none() {
         return true;
@@ -79,7 +87,10 @@ async fn retain_common(server: &Server, own: &mut AccessReport) -> bool {
         match report.and_then(|(_, it)| access_of(it)) {
             Some(other) if other.version == own.version => {
                 (own.local_changes).retain(|key, it| other.local_changes.get(key) == Some(it));
-                (own.idle_edits).retain(|key, it| other.idle_edits.get(key) == Some(it));
+                // A new version of an entry would end the other's override.
+                (own.held_lines).retain(|key, it| {
+                    other.held_lines.get(key) == Some(it) && !other.local_changes.contains_key(key)
+                });
             }
             _ => all_answered = false,
         }
@@ -87,24 +98,11 @@ async fn retain_common(server: &Server, own: &mut AccessReport) -> bool {
     all_answered
 }
 
-/// Returns the transaction for the changes in `common`, and the values that it changes in the policy.
-fn change_of(
-    summary: &AccessSummary,
-    common: &AccessReport,
-    policy: &Policy,
-) -> (PolicyChange, PolicyEdits) {
-    let select = |all: &PolicyEdits, names: &BTreeMap<String, u32>| {
-        let mut edits = all.clone();
-        edits.settings.retain(|key, _| names.contains_key(key));
-        edits.users.retain(|_, _| names.contains_key(USERS));
-        edits
-    };
-    let adopted = select(&summary.local_changes, &common.local_changes);
-    let edited = summary.pending_edits.settings.keys().cloned().collect();
-    let change = PolicyChange::of_overrides(adopted.clone())
-        .standing_for_lines(edited)
-        .renewing(&select(&summary.idle_edits, &common.idle_edits), policy);
-    (change, adopted)
+fn select(all: &PolicyEdits, common: &BTreeMap<String, u32>) -> PolicyEdits {
+    let mut edits = all.clone();
+    edits.settings.retain(|key, _| common.contains_key(key));
+    edits.users.retain(|_, _| common.contains_key(USERS));
+    edits
 }
 
 fn log(adopted: &PolicyEdits, old: &Policy) {
@@ -115,11 +113,14 @@ fn log(adopted: &PolicyEdits, old: &Policy) {
             "the policy has adopted the changes that all members have"
         );
     }
-    for key in adopted.settings.keys().filter(|key| is_access_setting(key)) {
-        if (old.settings.get(key)).is_some_and(|it| !it.is_edit && it.value.is_some()) {
+    let access = adopted.settings.keys().filter(|key| is_access_setting(key));
+    let settings = access.map(|key| (key, old.settings.get(key)));
+    let users = (adopted.users.keys()).map(|name| (name, old.users.get(name)));
+    for (name, entry) in settings.chain(users) {
+        if entry.is_some_and(|it| !it.is_edit && it.value.is_some()) {
             tracing::warn!(
-                key,
-                "a change on all members has replaced the access setting of a command; deleting the line does not restore it"
+                name,
+                "a change on all members has replaced the access setting or password of a command; deleting the line does not restore it"
             );
         }
     }

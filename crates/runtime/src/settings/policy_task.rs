@@ -173,14 +173,14 @@ impl PolicyFollower {
 
     async fn adopt_changes(&mut self, server: &Server, summary: &AccessSummary) {
         let own = &summary.report;
-        if !has_changes(own) {
+        if !has_changes(summary) {
             self.adoption = AdoptionSchedule::default();
             return;
         }
         let members = server.member().map(|_| cluster::membership(server).members);
         let inputs = AdoptionInputs {
             version: own.version,
-            changes: [own.local_changes.clone(), own.idle_edits.clone()],
+            changes: [own.local_changes.clone(), own.held_lines.clone()],
             leadership: server.leadership(),
             members: members.unwrap_or_default().into_keys().collect(),
         };

@@ -17,7 +17,7 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 #[derive(Default)]
 pub(crate) struct PolicyChange {
     edits: PolicyEdits,
-    /// The settings that stand for the operator's lines.
+    /// The names that stand for the operator's lines.
     edited: BTreeSet<String>,
     plans: Vec<PolicyPlan>,
     /// The new rules by path. A path without rules is removed.
@@ -79,7 +79,7 @@ impl PolicyChange {
         }
     }
 
-    /// Marks the settings among `keys` as edits, so that deleting their lines later unsets them.
+    /// Marks these names as edits, so that deleting their lines later unsets them.
     pub(crate) fn standing_for_lines(mut self, keys: BTreeSet<String>) -> PolicyChange {
         self.edited = keys;
         self
@@ -87,15 +87,13 @@ impl PolicyChange {
 
     /// Gives the entries of these names a new version with the same value, which ends the members' pending edits.
     pub(crate) fn renewing(mut self, names: &PolicyEdits, policy: &Policy) -> PolicyChange {
-        for (key, entry) in &policy.settings {
-            if names.settings.contains_key(key) {
-                self.edits.settings.insert(key.clone(), entry.value.clone());
-                self.edited.retain(|it| it != key || entry.is_edit);
-            }
-        }
-        for (name, entry) in &policy.users {
-            if names.users.contains_key(name) {
-                self.edits.users.insert(name.clone(), entry.value.clone());
+        for (changes, names, entries) in [
+            (&mut self.edits.settings, &names.settings, &policy.settings),
+            (&mut self.edits.users, &names.users, &policy.users),
+        ] {
+            for (name, entry) in entries.iter().filter(|it| names.contains_key(it.0)) {
+                changes.insert(name.clone(), entry.value.clone());
+                self.edited.retain(|it| it != name || entry.is_edit);
             }
         }
         self

@@ -26,6 +26,8 @@ pub(crate) struct AccessSummary {
     pub(crate) pending_edits: PolicyEdits,
     /// Those of them that are not among `local_changes`, because they change no value.
     pub(crate) idle_edits: PolicyEdits,
+    /// The names whose local changes stand for the operator's lines.
+    pub(crate) edited_names: BTreeSet<String>,
 }
 
 impl AccessSummary {
@@ -34,7 +36,6 @@ impl AccessSummary {
         let sources = &member.sources;
         let (stored, jaas) = (sources.users(policy), jaas_users(&member.config.sasl));
         let local_changes = sources.local_changes(policy);
-        let idle_edits = sources.idle_edits(policy);
         let overridden = sources.overridden(policy);
         let mut rules = login_rules(member, policy);
         for name in stored.keys().chain(&jaas) {
@@ -56,9 +57,12 @@ impl AccessSummary {
             has_access_rules: policy.has_access_rules(),
             fingerprint: fingerprint(policy, &rules),
             overridden: overridden.iter().map(|it| it.name.clone()).collect(),
+            unset: (stricter.clone().filter(|it| it.is_unset))
+                .map(|it| it.name.clone())
+                .collect(),
             stricter: stricter.map(|it| it.name.clone()).collect(),
             local_changes: fingerprints_of(&local_changes, policy),
-            idle_edits: fingerprints_of(&idle_edits, policy),
+            held_lines: fingerprints_of(&sources.held_lines(policy), policy),
             java_lines: member
                 .missing_lines(&file.and_then(|it| fs::read(it).ok()).unwrap_or_default()),
             java_users: stored
@@ -75,7 +79,8 @@ impl AccessSummary {
             overridden,
             local_changes,
             pending_edits: sources.pending_edits(policy),
-            idle_edits,
+            idle_edits: sources.idle_edits(policy),
+            edited_names: sources.edited_names(policy),
         }
     }
 

@@ -155,7 +155,7 @@ impl Request<'_> {
         let mut warnings = Vec::new();
         for (key, value) in &self.edits.settings {
             if self.edits.defaults.contains(key) {
-                warnings.push(format!("{key} now has its default as a run-time value, because the server does not delete its line"));
+                warnings.push(format!("the default of {key} applies as a run-time value, because the server does not delete its line"));
             } else if value.is_none()
                 && lines.contains_key(key)
                 && overridden.iter().all(|it| it.name != *key)
