@@ -1,5 +1,10 @@
 //! Reads the files from which a member takes its reloadable settings and its users, and prepares the ones that it saves.
 
+mod commands;
+mod warnings;
+
+pub use warnings::OverriddenLine;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::ErrorKind;
@@ -10,13 +15,10 @@ use zooid_sasl::Users;
 use crate::earlier_files::{FileMarkers, convert_settings, convert_users};
 use crate::edits_file::{self, EDITS_FILE};
 use crate::misspelling::is_misspelt;
-use crate::policy::{Policy, is_access_setting, is_replicated, is_stricter};
+use crate::policy::{Policy, is_access_setting, is_replicated};
 use crate::precedence::{Changes, Decision, Kind, Layers, Lines, MarkedLines, Marker};
-use crate::problem::{ValueOrigin, Warning, WarningSeverity};
-use crate::reloadable::{
-    OVERRIDES_FILE, USERS_FILE, add_overrides, default_override, explain_default, explain_override,
-    is_reloadable, shown,
-};
+use crate::problem::ValueOrigin;
+use crate::reloadable::{OVERRIDES_FILE, USERS_FILE, add_overrides, is_reloadable, shown};
 use crate::saved_files::{self, LAST_READ_FILE, LastRead, PASSWORD_FILE_KEY, SavedFiles};
 use crate::values::{Value, Values};
 use crate::{os, read};
@@ -48,19 +50,6 @@ pub struct PolicyEdits {
     pub users: Changes,
 }
 
-/// A line of the operator's files that has no effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OverriddenLine {
-    /// The key, or `user NAME`.
-    pub name: String,
-    /// The value in force and the way back, without secrets. Messages put it after the name.
-    pub explanation: String,
-    /// Whether the line would refuse clients that the value in force admits.
-    pub is_stricter: bool,
-    /// Whether `--unset` has replaced it with the default.
-    pub is_unset: bool,
-}
-
 impl PolicyEdits {
     /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
@@ -78,18 +67,6 @@ impl PolicyEdits {
             None => format!("remove user {name}"),
         });
         Vec::from_iter(settings.chain(users)).join(", ")
-    }
-}
-
-impl OverriddenLine {
-    /// Returns it as a warning about the configuration.
-    pub fn warning(&self) -> Warning {
-        Warning {
-            level: WarningSeverity::Warning,
-            origin: None,
-            key: Some(self.name.clone()),
-            text: self.explanation.clone(),
-        }
     }
 }
 
@@ -399,93 +376,6 @@ impl MemberSources {
         }
     }
 
-    /// The operator's lines that have no effect.
-    pub fn overridden(&self, policy: &Policy) -> Vec<OverriddenLine> {
-        [
-            self.overridden_settings(policy),
-            self.overridden_users(policy),
-        ]
-        .concat()
-    }
-
-    fn overridden_settings(&self, policy: &Policy) -> Vec<OverriddenLine> {
-        let overridden = self.settings.overridden(policy).into_iter();
-        let lines = overridden.filter_map(|(name, value)| {
-            let value = value?;
-            let (line, is_unset) = (self.settings.line(&name)?, self.has_default(&name, policy));
-            Some(OverriddenLine {
-                explanation: match is_unset {
-                    true => explain_default(&name, line),
-                    false => explain_override(&name, &value),
-                },
-                is_stricter: is_stricter(&name, line, &value),
-                is_unset,
-                name,
-            })
-        });
-        lines.collect()
-    }
-
-    pub(crate) fn overridden_users(&self, policy: &Policy) -> Vec<OverriddenLine> {
-        let file = self.password_path().unwrap_or_default();
-        let file = file.display();
-        let lines = self.users.overridden(policy).into_iter().map(|(name, value)| {
-            let explanation = match value {
-                Some(_) => format!(
-                    "its password in {file} has no effect, because a command has set another one. To keep that one, delete the \
-                     user's lines. Otherwise run `zooid user passwd {name}`"
-                ),
-                None => format!(
-                    "its lines in {file} have no effect, because a command has removed it. Delete them, or run `zooid user add {name}`"
-                ),
-            };
-            OverriddenLine { name: format!("user {name}"), explanation, is_stricter: false, is_unset: false }
-        });
-        lines.collect()
-    }
-
-    /// Warns of each setting and user that stays although its line was deleted. [`MemberSources::settle`] forgets them.
-    pub fn ignored_deletions(&self, policy: &Policy) -> Vec<Warning> {
-        let settings = self.settings.ignored_deletions(policy).into_iter().map(|(name, value)| {
-            let text = format!(
-                "deleting this line has no effect, because a run-time change has set {}. To remove it on all members, run \
-                 `zooid reload --unset {name}`",
-                shown(&name, &value)
-            );
-            (name, text)
-        });
-        let users = self.users.ignored_deletions(policy).into_keys().map(|name| {
-            let text = format!(
-                "the password file no longer has this user, but a run-time change keeps it. To remove it, run `zooid user remove {name}`"
-            );
-            (format!("user {name}"), text)
-        });
-        let warning = |(name, text)| Warning {
-            level: WarningSeverity::Warning,
-            origin: None,
-            key: Some(name),
-            text,
-        };
-        settings.chain(users).map(warning).collect()
-    }
-
-    /// Describes each edit that replaces a saved override, before the policy is known.
-    pub(crate) fn explain_edits(&self) -> impl Iterator<Item = (String, String)> {
-        let saved = self.settings.saved.iter().flat_map(|it| &it.lines);
-        saved.filter_map(|(name, saved)| {
-            let line = self.settings.line(name);
-            if self.settings.decide(name, &Policy::default()) != Decision::Edit || line == Some(saved) {
-                return None;
-            }
-            let saved = shown(name, saved);
-            let text = match line {
-                Some(_) => format!("this edit replaces the run-time value {saved} on this member"),
-                None => format!("deleting this line removes the run-time value {saved} on this member, unless it only repeated a command"),
-            };
-            Some((name.clone(), text))
-        })
-    }
-
     /// Saves a committed policy, and remembers the operator's files as read.
     pub fn settle(&mut self, policy: &Policy) {
         self.settle_layers(policy);
@@ -495,130 +385,6 @@ impl MemberSources {
     fn settle_layers(&mut self, policy: &Policy) {
         self.settings.settle(policy);
         self.users.settle(policy);
-    }
-
-    /// Overrides a setting on this member.
-    ///
-    /// # Errors
-    /// The new password file is invalid.
-    pub fn set(&mut self, name: &str, value: &str, policy: &Policy) -> Result<(), String> {
-        self.unset.remove(name);
-        self.set_local(name, Some(value), policy)
-    }
-
-    /// Makes this member's part of an `--unset` for all: it gets the operator's line, or else `default`.
-    ///
-    /// # Errors
-    /// The new password file is invalid.
-    pub fn unset(
-        &mut self,
-        name: &str,
-        default: Option<&str>,
-        policy: &Policy,
-    ) -> Result<(), String> {
-        if self.settings.line(name).is_some() {
-            self.unset.insert(name.to_owned());
-        }
-        self.set_local(name, default, policy)
-    }
-
-    /// Ends the local override of a setting, so that the policy applies, or else the operator's line.
-    ///
-    /// # Errors
-    /// The new password file is invalid.
-    pub fn end_override(&mut self, name: &str, policy: &Policy) -> Result<(), String> {
-        self.set_local(name, self.settings.held(name, policy).flatten(), policy)
-    }
-
-    fn set_local(
-        &mut self,
-        name: &str,
-        value: Option<&str>,
-        policy: &Policy,
-    ) -> Result<(), String> {
-        let is_password_file = name == PASSWORD_FILE_KEY;
-        self.settle_layers(policy);
-        self.settings.set_local(name, value);
-        if is_password_file && value.is_none() {
-            self.users.saved = None;
-            self.users.originals.clear();
-            self.saved.users = None;
-        }
-        if is_password_file {
-            self.passwords = self.read_passwords(false, None)?;
-            let file = saved_files::parse_users(self.passwords.as_deref().unwrap_or_default());
-            (self.users.file, self.markers[1]) = (file.lines, file.marker);
-            self.users.is_blank = false;
-        }
-        self.settle(policy);
-        Ok(())
-    }
-
-    /// Whether `--unset` can only be meant for the operator's line. That includes one that release 0.1.2 has saved.
-    pub fn is_only_in_file(&self, name: &str, policy: &Policy) -> bool {
-        let Some(line) = self.settings.line(name) else {
-            return false;
-        };
-        let has_command = matches!(self.settings.decide(name, policy), Decision::Local(_))
-            || self.unset.contains(name)
-            || name == PASSWORD_FILE_KEY && self.users.saved.is_some();
-        match policy.settings.get(name) {
-            Some(entry) => {
-                entry.value.as_deref() == Some(line) && self.markers[0] != Marker::default()
-            }
-            None => !has_command,
-        }
-    }
-
-    /// The default with which `--unset` overrides the operator's line, for the first time or again.
-    ///
-    /// A line that is read-only belongs to a tool, so the command leaves it in force.
-    pub fn default_for_unset(&self, name: &str, policy: &Policy) -> Option<&'static str> {
-        let line = self.configured.iter().find(|it| it.name == name)?;
-        let applies = match self.is_only_in_file(name, policy) {
-            true => matches!(&line.origin, ValueOrigin::File { path, .. } if os::is_writable(path)),
-            false => self.has_default(name, policy),
-        };
-        default_override(name).filter(|_| applies)
-    }
-
-    /// Whether an `--unset` has replaced the operator's line with the default.
-    fn has_default(&self, name: &str, policy: &Policy) -> bool {
-        let Some(default) = default_override(name) else {
-            return false;
-        };
-        let is_local = self.unset.contains(name)
-            && self.settings.decide(name, policy) == Decision::Local(Some(default));
-        let is_shared = (policy.settings.get(name))
-            .is_some_and(|it| it.is_edit && it.value.as_deref() == Some(default));
-        (is_local || is_shared) && self.settings.line(name) != Some(default)
-    }
-
-    /// The names whose local changes stand for the operator's lines, once the policy adopts them.
-    pub fn edited_names(&self, policy: &Policy) -> BTreeSet<String> {
-        let PolicyEdits { settings, users } = self.pending_edits(policy);
-        let edited = settings.into_keys().chain(users.into_keys());
-        edited.chain(self.unset.iter().cloned()).collect()
-    }
-
-    /// Overrides a user on this member. `seed` gives a first user the same decoy on all members.
-    ///
-    /// # Errors
-    /// The lines are invalid.
-    pub fn set_user(
-        &mut self,
-        name: &str,
-        lines: Option<&str>,
-        policy: &Policy,
-        seed: &[u8; 32],
-    ) -> Result<(), String> {
-        self.settle_layers(policy);
-        self.users.set_local(name, lines);
-        self.format(seed);
-        check_users(
-            &self.users_file,
-            self.saved.users.as_deref().unwrap_or_default(),
-        )
     }
 
     /// Brings the saved files up to date with the layers.
