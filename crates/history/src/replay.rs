@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use anyhow::{Context as _, anyhow};
 use zooid_backup::{Archive, BackupError, RestoreChain};
 use zooid_node::Settings;
+use zooid_node::internal::{Selection, select};
 use zooid_node::recover::Recovery;
 use zooid_proto::txn::{LogEntry, Txn, TxnHeader};
 use zooid_store::recover::{EntryLocation, RecoveryTarget as _};
@@ -63,13 +64,15 @@ pub(crate) type PathPredicate<'f> = &'f dyn Fn(&str) -> bool;
 
 /// The data does not record `extendedTypesEnabled`. It is tried first, because TTL nodes look ephemeral without it.
 /// With it, a snapshot fails to load if it has sessions of server 255.
-fn recovery(extended_types: bool, digest: bool) -> Recovery<'static> {
+fn recovery(extended_types: bool, digest: bool, selection: &Selection) -> Recovery<'static> {
     let settings = Settings {
         extended_types,
         digest,
         ..Settings::default()
     };
-    Recovery::new(&settings, |_| {})
+    let mut recovery = Recovery::new(&settings, |_| {});
+    select(&mut recovery, selection);
+    recovery
 }
 
 /// A tree to which transactions are applied.
@@ -78,12 +81,13 @@ pub(crate) struct Replay {
     /// The tree is exact from this zxid on. Java's snapshots are fuzzy: they include some later transactions.
     pub(crate) exact_from: i64,
     time_ms: Option<i64>,
+    pub(crate) selection: Selection,
 }
 
 impl Replay {
-    pub(crate) fn load(snapshot: &Snapshot) -> anyhow::Result<Replay> {
+    pub(crate) fn load(snapshot: &Snapshot, selection: &Selection) -> anyhow::Result<Replay> {
         let load = |extended_types| {
-            let mut recovery = recovery(extended_types, true);
+            let mut recovery = recovery(extended_types, true, selection);
             recovery.begin();
             let meta = snapshot.read(&mut recovery)?;
             let loaded = recovery.end_snapshot(snapshot.zxid(), &meta);
@@ -92,6 +96,7 @@ impl Replay {
                 recovery,
                 exact_from: meta.end_of_window(snapshot.zxid()),
                 time_ms: None,
+                selection: selection.clone(),
             })
         };
         load(true)
@@ -197,7 +202,7 @@ pub fn replay_chain(
     chain: &RestoreChain,
     limit: Option<SizeLimit>,
 ) -> Result<TreeAt, ChainError> {
-    Ok(rebuild(archive, chain, limit, true)?.0)
+    Ok(rebuild(archive, chain, &Selection::all(), limit, true)?.0)
 }
 
 /// Like [`replay_chain`], but returns `None` if the chain's snapshot is not exact at the restore point.
@@ -205,7 +210,7 @@ pub fn replay_exact_chain(
     archive: &Archive,
     chain: &RestoreChain,
 ) -> Result<Option<TreeAt>, ChainError> {
-    let (state, is_inexact) = rebuild(archive, chain, None, true)?;
+    let (state, is_inexact) = rebuild(archive, chain, &Selection::all(), None, true)?;
     Ok((!is_inexact).then_some(state))
 }
 
@@ -214,18 +219,19 @@ pub fn replay_verified_chain(
     archive: &Archive,
     chain: &RestoreChain,
 ) -> Result<TreeAt, ChainError> {
-    Ok(rebuild(archive, chain, None, false)?.0)
+    Ok(rebuild(archive, chain, &Selection::all(), None, false)?.0)
 }
 
 /// Also returns [`Recovery::is_inexact`].
-fn rebuild(
+pub(crate) fn rebuild(
     archive: &Archive,
     chain: &RestoreChain,
+    selection: &Selection,
     limit: Option<SizeLimit>,
     verifies_digests: bool,
 ) -> Result<(TreeAt, bool), ChainError> {
     let replay = |extended_types| {
-        let mut recovery = recovery(extended_types, verifies_digests);
+        let mut recovery = recovery(extended_types, verifies_digests, selection);
         if let Some(limit) = limit {
             recovery.limit(limit.nodes, limit.bytes);
         }

@@ -5,9 +5,12 @@ use std::path::PathBuf;
 use anyhow::{anyhow, bail};
 use zooid_backup::internal::Extent;
 use zooid_backup::{PointInTime, payload_time};
+use zooid_node::internal::{Depth, Selection};
+use zooid_proto::txn::{LogEntry, Txn};
 use zooid_proto::zxid::counter;
 use zooid_store::{DataDirs, OsFileSystem};
 
+use crate::effects::parts;
 use crate::reader::{ReadItem, TransactionReader};
 use crate::replay::{HistoryEvent, PathPredicate, Replay, Transaction, TreeAt, Visitor};
 use crate::storage::{BackupLocation, Storage, TimeSeekResult};
@@ -71,6 +74,15 @@ impl Sources {
     /// The history does not cover that point, has a gap before it, or contradicts its digests. A time is
     /// also rejected if a clock was set back across it.
     pub fn tree_at(&self, at: &PointInTime) -> anyhow::Result<TreeAt> {
+        self.selected_at(at, &Selection::all())
+    }
+
+    /// Like [`Sources::tree_at`], but the tree may lack the nodes that are not selected.
+    pub(crate) fn selected_at(
+        &self,
+        at: &PointInTime,
+        selection: &Selection,
+    ) -> anyhow::Result<TreeAt> {
         let storage = self.open(at)?;
         let upto = resolve_covered(&storage, at)?;
         if let PointInTime::Time(time_ms) = at
@@ -81,7 +93,7 @@ impl Sources {
                  can mean --at {upto:#x} or --at {later:#x}. `zooid log` shows the transactions between them"
             );
         }
-        let base = load_base(&storage, upto)?;
+        let base = load_base(&storage, upto, selection)?;
         if base.exact_from > upto {
             bail!(
                 "the available history starts at {:#x}, after {at}",
@@ -116,9 +128,20 @@ impl Sources {
         filter: &dyn Fn(&str) -> bool,
         visitor: Visitor<'_>,
     ) -> anyhow::Result<Option<i64>> {
+        self.walk_selected((after, upto), &Selection::all(), filter, visitor)
+    }
+
+    /// Like [`Sources::walk`], for a filter that accepts only selected paths.
+    pub(crate) fn walk_selected(
+        &self,
+        (after, upto): (&PointInTime, &PointInTime),
+        selection: &Selection,
+        filter: PathPredicate<'_>,
+        visitor: Visitor<'_>,
+    ) -> anyhow::Result<Option<i64>> {
         let storage = self.open(upto)?;
         let (after, upto) = (resolve(&storage, after)?, resolve_covered(&storage, upto)?);
-        let base = load_base(&storage, after)?;
+        let base = load_base(&storage, after, selection)?;
         let start = base.exact_from.max(after);
         let (replay, _) = replay(&storage, base, (start, upto), filter, visitor)?;
         replay.finish()?;
@@ -137,12 +160,19 @@ impl Sources {
     ) -> anyhow::Result<T> {
         let mut found = None;
         let (before, at) = (PointInTime::Zxid(zxid - 1), PointInTime::Zxid(zxid));
-        let history_start = self.walk(&before, &at, filter, &mut |event| {
-            if let HistoryEvent::Transaction(transaction) = event {
-                found = Some(inspect(transaction));
-            }
-            Ok(())
-        })?;
+        let selection = nodes_of(&self.open(&at)?, zxid, filter)?;
+        // Without the transaction, the walk only finds where the history starts.
+        let is_logged = selection.is_some();
+        let selection = selection.unwrap_or_else(|| Selection::of("/", Depth::Node));
+        let history_start =
+            self.walk_selected((&before, &at), &selection, filter, &mut |event| {
+                if let HistoryEvent::Transaction(transaction) = event
+                    && is_logged
+                {
+                    found = Some(inspect(transaction));
+                }
+                Ok(())
+            })?;
         Ok(found.ok_or(TransactionNotFound {
             zxid,
             history_start,
@@ -157,7 +187,7 @@ impl Sources {
         snapshots.last().is_some_and(|oldest| oldest.zxid() <= zxid)
     }
 
-    fn dirs(&self) -> Option<DataDirs> {
+    pub(crate) fn dirs(&self) -> Option<DataDirs> {
         let dir = self.data_dir.as_deref()?;
         let canonical = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
         let dir = DataDirs::outer(&canonical).unwrap_or(dir);
@@ -188,6 +218,39 @@ impl Sources {
         storage.open_backup(at)?;
         Ok(storage)
     }
+}
+
+/// Selects the nodes that a transaction changes and `filter` accepts. Returns `None` if the history lacks it.
+fn nodes_of(
+    storage: &Storage,
+    zxid: i64,
+    filter: PathPredicate<'_>,
+) -> anyhow::Result<Option<Selection>> {
+    let mut reader = TransactionReader::open(storage, zxid - 1, zxid)?;
+    loop {
+        match reader.advance()? {
+            ReadItem::Transaction(found) if found == zxid => break,
+            ReadItem::Transaction(_) | ReadItem::Gap { .. } => {}
+            ReadItem::Limit | ReadItem::End => return Ok(None),
+        }
+    }
+    let entry = LogEntry::decode(reader.entry().1)?;
+    let paths: Vec<&str> = match &entry.txn {
+        // Only the tree shows which nodes the session owned.
+        Txn::CloseSession { paths: None } => return Ok(Some(Selection::all())),
+        Txn::CloseSession { paths } => paths
+            .iter()
+            .flatten()
+            .flatten()
+            .map(|path| &**path)
+            .collect(),
+        txn => parts(txn).iter().filter_map(Txn::path).collect(),
+    };
+    let mut selection = Selection::of("/", Depth::Node);
+    for path in paths.into_iter().filter(|path| filter(path)) {
+        selection.add(path, Depth::Node);
+    }
+    Ok(Some(selection))
 }
 
 /// Like [`resolve`], but rejects a time before which transactions may be missing, as a restore does.
@@ -261,12 +324,12 @@ fn later_match(storage: &Storage, zxid: i64, time_ms: i64) -> anyhow::Result<Opt
 }
 
 /// Loads the newest snapshot that is exact at `zxid` or, if there is none, the oldest readable one.
-fn load_base(storage: &Storage, zxid: i64) -> anyhow::Result<Replay> {
+fn load_base(storage: &Storage, zxid: i64, selection: &Selection) -> anyhow::Result<Replay> {
     let snapshots = storage.snapshots()?;
     let (later, earlier) = snapshots.split_at(snapshots.partition_point(|one| one.zxid() > zxid));
     let (mut errors, mut fuzzy) = (Vec::new(), None);
     for snapshot in earlier {
-        match Replay::load(snapshot) {
+        match Replay::load(snapshot, selection) {
             Ok(base) if base.exact_from == zxid => {
                 let (mut base, _) =
                     replay(storage, base, (i64::MAX, zxid), &|_| false, &mut |_| Ok(()))?;
@@ -285,7 +348,7 @@ fn load_base(storage: &Storage, zxid: i64) -> anyhow::Result<Replay> {
         return Ok(replay);
     }
     for snapshot in later.iter().rev() {
-        match Replay::load(snapshot) {
+        match Replay::load(snapshot, selection) {
             Ok(replay) => return Ok(replay),
             Err(error) => errors.push(format!("{error:#}")),
         }
@@ -317,7 +380,8 @@ fn replay(
                 // The log resumes with a new epoch, so the snapshot before it has a zxid of an earlier one.
                 let resumes = if counter(end) == 0 { after + 1 } else { end };
                 let mut later = snapshots.iter().rev().filter(|one| one.zxid() >= resumes);
-                let next = later.find_map(|snapshot| Replay::load(snapshot).ok());
+                let next =
+                    later.find_map(|snapshot| Replay::load(snapshot, &replay.selection).ok());
                 let known_from = next.as_ref().map_or(end, |next| next.exact_from);
                 visitor(HistoryEvent::Gap {
                     after,

@@ -442,3 +442,43 @@ fn the_oldest_snapshot_is_one_that_the_log_continues() {
     let oldest = Storage::of_server(&copy, None).oldest_local_snapshot();
     assert_eq!(oldest.unwrap(), Some(snapshots[0].zxid));
 }
+
+/// Selects each path in turn, in each depth, and compares what is promised with the whole tree.
+#[test]
+fn a_selection_has_the_same_nodes_as_the_whole_tree() {
+    use crate::internal::{Depth, Selection};
+    let mut omitted = 0;
+    for fixture in ["standalone-all/data", "ensemble/s2/data"] {
+        let sources = java(fixture);
+        let digests = digests(&sources);
+        for (zxid, _) in digests.iter().step_by(digests.len() / 12) {
+            let at = PointInTime::Zxid(*zxid);
+            let whole = sources.tree_at(&at).unwrap().tree;
+            let paths: Vec<String> = whole.by_last_change().map(|node| node.path()).collect();
+            for path in paths.iter().take(25) {
+                for depth in [Depth::Node, Depth::Children, Depth::Subtree] {
+                    let selection = Selection::of(path, depth).strict();
+                    let part = sources.selected_at(&at, &selection).unwrap().tree;
+                    omitted += whole.len() - part.len();
+                    let is_promised = |other: &&String| {
+                        zooid_tree::visit::is_below(path, other)
+                            || depth == Depth::Subtree && zooid_tree::visit::is_below(other, path)
+                    };
+                    let context = format!("{fixture} at {zxid:#x}, {path} {depth:?}");
+                    for other in paths.iter().filter(is_promised) {
+                        assert_eq!(
+                            Node::at(&part, other),
+                            Node::at(&whole, other),
+                            "{other}: {context}"
+                        );
+                    }
+                    if depth > Depth::Node {
+                        let stat = |tree: &zooid_tree::Tree| tree.get(path).unwrap().stat();
+                        assert_eq!(stat(&part), stat(&whole), "{context}");
+                    }
+                }
+            }
+        }
+    }
+    assert!(omitted > 1000, "only {omitted} nodes were left out");
+}

@@ -11,6 +11,7 @@ pub use crate::leader_priority::LeaderPriority;
 pub use crate::local_token::LocalToken;
 pub use crate::log_transfer::encode_log;
 pub use crate::policy_node::{policy_writer, read_policy, replace_policy};
+pub use crate::recover::selection::{Depth, Selection};
 pub use crate::sessions::passwords::has_secret_password;
 pub use crate::shared::access_change::AccessChange;
 pub use crate::shared::policy::{PolicyState, waive_session_secret};
@@ -37,6 +38,18 @@ use zooid_zab::{ConnId, DiskOp, DiskOpId};
 /// Whether the history of a tree has never changed a node.
 pub fn is_unused(tree: &zooid_tree::Tree) -> bool {
     crate::first_write::first_write(tree).is_none()
+}
+
+/// Lets a recovery leave out the nodes that `selection` does not have.
+pub fn select(recovery: &mut crate::recover::Recovery<'_>, selection: &Selection) {
+    recovery.select(selection);
+}
+
+/// How much the process can still allocate, according to the last measurement.
+pub fn free_memory(shared: &ServerState) -> u64 {
+    let capacity = &shared.capacity;
+    let largest_tree = capacity.measured_tree_bytes.load(Relaxed);
+    largest_tree.saturating_sub(capacity.tree_bytes.load(Relaxed))
 }
 
 /// The connection's end of the request path.

@@ -1,20 +1,25 @@
 //! Rebuilds the tree from a data directory by loading a snapshot and replaying the log after it.
 
+pub(crate) mod selection;
+
 use crate::Settings;
 #[doc(hidden)]
 pub use crate::compat::recover::*;
 use crate::continuity::{Continuity, last_change, operations};
 use crate::shared::DigestLog;
+use selection::Selection;
 use std::collections::VecDeque;
 use std::mem;
 use std::path::PathBuf;
-use zooid_proto::records::Acl;
+use zooid_proto::records::{Acl, StatPersisted};
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_proto::zxid;
 use zooid_store::recover::{EntryLocation, Progress, RecoveryTarget};
 use zooid_store::snapshot::{SnapshotDigest, SnapshotMeta, SnapshotNode, SnapshotSink};
 use zooid_tree::owner::CONTAINER_OWNER;
-use zooid_tree::{DIGEST_VERSION, LoadError, Tree, TreeLoader, TreeOptions, node_digest};
+use zooid_tree::{
+    DIGEST_VERSION, EphemeralType, LoadError, Tree, TreeLoader, TreeOptions, node_digest,
+};
 use zooid_zab::Proposal;
 
 /// Builds a tree from the records that the store reads.
@@ -27,6 +32,10 @@ pub struct Recovery<'p> {
     /// The maximum number of nodes and bytes in the tree.
     limits: (u64, i64),
     is_too_large: bool,
+    /// `None` selects the whole tree.
+    selection: Option<Selection>,
+    /// Whether a node was left out. Digests cover the whole tree, so they are then ignored.
+    is_partial: bool,
     tail: CommittedLogTail,
     pub(crate) continuity: Continuity,
     /// Whether the tree is returned even if the log's last digests do not match it.
@@ -197,6 +206,8 @@ impl<'p> Recovery<'p> {
             bytes: 0,
             limits: (u64::MAX, i64::MAX),
             is_too_large: false,
+            selection: None,
+            is_partial: false,
             tail: CommittedLogTail::default(),
             continuity: Continuity::default(),
             tolerates_mismatch: false,
@@ -208,6 +219,11 @@ impl<'p> Recovery<'p> {
     /// it for a tree that is loaded alongside the live one.
     pub fn limit(&mut self, nodes: usize, bytes: i64) {
         self.limits = (nodes as u64, bytes);
+    }
+
+    /// Lets the recovery leave out the nodes that `selection` does not have.
+    pub(crate) fn select(&mut self, selection: &Selection) {
+        self.selection = (!selection.is_all()).then(|| selection.clone());
     }
 
     /// Whether the recovery failed because it exceeded [`Recovery::limit`].
@@ -299,8 +315,22 @@ impl<'p> Recovery<'p> {
             unreachable!("the snapshot ends before the log is replayed");
         };
         tree.apply(&entry.header, &entry.txn, &mut ());
-        if self.options.digest_enabled {
+        if self.options.digest_enabled && !self.is_partial {
             self.digests.compare(at, entry, tree);
+        }
+        let Some(selection) = &mut self.selection else {
+            return;
+        };
+        if !self.is_partial && tree.memory_bytes() <= selection.max_whole_tree_bytes {
+            return;
+        }
+        // An unselected node is created and then removed, because its creation changes its parent's stat.
+        for path in operations(&entry.txn).iter().filter_map(created_path) {
+            let Some(node) = tree.get(path) else { continue };
+            if !selection.keeps(path, node.stat().ephemeral_owner != 0) {
+                zooid_tree::internal::forget(tree, path);
+                (self.is_partial, self.digests) = (true, DigestChecker::default());
+            }
         }
     }
 
@@ -350,6 +380,14 @@ impl SnapshotSink for Recovery<'_> {
         self.fits(self.nodes, self.bytes)?;
         let newest = &mut self.continuity.newest_in_snapshot;
         *newest = last_change(node).max(*newest);
+        if let Some(selection) = &mut self.selection
+            && self.bytes as u64 + self.nodes * Tree::leaf_bytes(0, 0)
+                > selection.max_whole_tree_bytes
+            && !selection.keeps(&node.path, is_ephemeral(&node.stat, self.options))
+        {
+            self.is_partial = true;
+            return Ok(());
+        }
         self.loader()
             .add_node(&node.path, node.data, node.acl_id, &node.stat)
             .map_err(|error: LoadError| error.to_string())
@@ -360,7 +398,7 @@ impl RecoveryTarget for Recovery<'_> {
     fn begin(&mut self) {
         self.state = State::Loading(Box::new(TreeLoader::new(self.options)));
         self.digests = DigestChecker::default();
-        (self.nodes, self.bytes) = (0, 0);
+        (self.nodes, self.bytes, self.is_partial) = (0, 0, false);
         self.continuity.newest_in_snapshot = 0;
         self.tail.clear();
     }
@@ -372,7 +410,7 @@ impl RecoveryTarget for Recovery<'_> {
         };
         let mut tree = loader.finish().map_err(|error| error.to_string())?;
         tree.set_last_processed_zxid(zxid);
-        if self.options.digest_enabled {
+        if self.options.digest_enabled && !self.is_partial {
             self.digests.begin(meta.digest, &tree);
         }
         self.state = State::Replaying(Box::new(tree));
@@ -392,7 +430,7 @@ impl RecoveryTarget for Recovery<'_> {
             self.continuity
                 .is_contradicted_by(tree, at.zxid, &entry.txn)
         };
-        let contradicts = self.tree().is_some_and(contradicts);
+        let contradicts = !self.is_partial && self.tree().is_some_and(contradicts);
         let matched = self.digests.unresolved.is_none();
         self.apply(at, &entry);
         if (contradicts || matched && self.digests.unresolved.is_some())
@@ -553,6 +591,24 @@ impl DigestChecker {
     }
 }
 
+fn created_path<'t>(operation: &'t Txn<'_>) -> Option<&'t str> {
+    match operation {
+        Txn::Create(txn) | Txn::Create2(txn) => Some(&txn.path),
+        Txn::CreateContainer(txn) => Some(&txn.path),
+        Txn::CreateTtl(txn) => Some(&txn.path),
+        _ => None,
+    }
+}
+
+fn is_ephemeral(stat: &StatPersisted, options: TreeOptions) -> bool {
+    let class = EphemeralType::of(
+        stat.ephemeral_owner,
+        options.extended_types,
+        options.emulate353,
+    );
+    class.session() != 0
+}
+
 /// Whether a transaction creates a child below a parent whose child counter is exhausted.
 pub(crate) fn wraps_counter(txn: &Txn<'_>) -> bool {
     // -1 means "increment the current value".
@@ -571,11 +627,8 @@ pub(crate) fn wraps_counter(txn: &Txn<'_>) -> bool {
 /// flags, and createContainer with ordinary flags.
 pub(crate) fn explained(off_by: i64, entry: &LogEntry<'_>, tree: &Tree) -> bool {
     operations(&entry.txn).iter().any(|part| {
-        let path = match part {
-            Txn::Create(txn) | Txn::Create2(txn) => &txn.path,
-            Txn::CreateContainer(txn) => &txn.path,
-            Txn::CreateTtl(txn) => &txn.path,
-            _ => return false,
+        let Some(path) = created_path(part) else {
+            return false;
         };
         let Some(node) = tree.get(path) else {
             return false;
@@ -595,7 +648,6 @@ pub(crate) fn explained(off_by: i64, entry: &LogEntry<'_>, tree: &Tree) -> bool 
 mod tests {
     use super::*;
     use std::path::Path;
-    use zooid_proto::records::StatPersisted;
     use zooid_proto::txn::{CreateTxn, TxnHeader};
 
     #[test]

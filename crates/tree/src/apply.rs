@@ -418,6 +418,14 @@ impl Tree {
         }
     }
 
+    pub(crate) fn forget(&mut self, path: &str) {
+        let hash = self.index.hash(path);
+        if let Some(id) = self.find_hashed(path, hash) {
+            self.remove_descendants(id);
+            self.remove_leaf(id, path, hash);
+        }
+    }
+
     fn remove_leaf(&mut self, id: NodeId, path: &str, hash: PathHash) {
         let bytes = self.data_len_of(id);
         self.detach(id, path, hash);

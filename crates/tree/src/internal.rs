@@ -2,6 +2,9 @@
 
 use crate::{ConnId, WatchUsage, Watches};
 
+/// The name of the node that holds the usage of a quota.
+pub const QUOTA_STATS: &str = crate::quota::STATS;
+
 pub fn bytes_of(watches: &Watches, conn: ConnId) -> usize {
     watches.bytes_of(conn)
 }
@@ -41,4 +44,9 @@ pub fn prefetch_multi<'p>(
     rest: impl ExactSizeIterator<Item = Option<&'p str>>,
 ) {
     tree.prefetch_multi(done, rest);
+}
+
+/// Removes a node and its descendants from a tree that has only a part of the data. The parent's stat is unchanged.
+pub fn forget(tree: &mut crate::Tree, path: &str) {
+    tree.forget(path);
 }

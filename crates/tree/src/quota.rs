@@ -10,7 +10,7 @@ use std::ops::Bound::{Included, Unbounded};
 use zooid_proto::path::QUOTA;
 
 const LIMITS: &str = "zookeeper_limits";
-const STATS: &str = "zookeeper_stats";
+pub(crate) const STATS: &str = "zookeeper_stats";
 
 /// The values in a limits or stats node (`StatsTrack` in Java). The format is `count=3,bytes=100`,
 /// optionally followed by `=` and further keys.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use tokio::task::spawn_blocking;
 use zooid_backup::PointInTime;
 use zooid_client::{Client, ErrorCode, Stat};
+use zooid_node::internal::{Depth, Selection};
 use zooid_proto::records::StatPersisted;
 use zooid_proto::txn::LogEntry;
 use zooid_subtree::path::ancestors;
@@ -74,10 +75,6 @@ pub(super) async fn identify(
         return Ok(EnsembleMatch::Same);
     }
     // The history is a copy or a backup, or it belongs to another ensemble. Only now is a second replay needed.
-    let history = sources.clone();
-    let tree = spawn_blocking(move || history.tree_at(&PointInTime::Zxid(zxid)))
-        .await??
-        .tree;
     let above: BTreeSet<&str> = changes
         .iter()
         .flat_map(|change| ancestors(&change.path))
@@ -92,6 +89,12 @@ pub(super) async fn identify(
         .take(MAX_CANDIDATES)
         .map(|name| format!("/{name}"));
     let candidates: Vec<String> = above.chain(top_level).collect();
+    let (history, mut selection) = (sources.clone(), Selection::of("/", Depth::Node));
+    for path in &candidates {
+        selection.add(path, Depth::Node);
+    }
+    let load = move || history.selected_at(&PointInTime::Zxid(zxid), &selection);
+    let tree = spawn_blocking(load).await??.tree;
     let mut found = EnsembleMatch::Unknown;
     for path in candidates {
         let Some(live) = stat(client, &path).await? else {

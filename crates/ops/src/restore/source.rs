@@ -4,10 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use zooid_backup::{Archive, Catalog, PointInTime};
-use zooid_history::{
-    ChainError, HistoryEvent, Sources, TreeAt, replay_chain, replay_exact_chain,
-    replay_verified_chain,
-};
+use zooid_history::internal::{Depth, Selection, replay_selected, selected_at, walk_selected};
+use zooid_history::{ChainError, HistoryEvent, Sources, TreeAt};
 use zooid_model::id::HexId;
 use zooid_proto::path::{CONFIG, QUOTA};
 use zooid_proto::reserved;
@@ -19,6 +17,9 @@ use super::selection::{BackupSource, RestorePoint, RestoreWarning, SelectedObjec
 
 /// The root of the server's own nodes.
 pub(super) const SYSTEM: &str = "/zookeeper";
+
+/// The number of top-level nodes that are loaded beside a subtree of a large tree.
+const TOP_LEVEL_SAMPLE: usize = 100;
 
 /// Where the history is read from.
 #[derive(Debug, Clone)]
@@ -70,6 +71,14 @@ impl Scope {
         let nodes = Some(self.path.as_str()).filter(|path| !is_within(path, SYSTEM));
         nodes.into_iter().chain([self.quotas.as_str()])
     }
+
+    /// Returns the nodes to restore, and some that show whether they come from the same ensemble.
+    fn nodes(&self) -> Selection {
+        let mut nodes = Selection::of(&self.path, Depth::Subtree);
+        nodes.add(&self.quotas, Depth::Subtree);
+        nodes.sample_top_level(TOP_LEVEL_SAMPLE);
+        nodes
+    }
 }
 
 /// The state to restore.
@@ -81,7 +90,7 @@ pub struct Target {
 }
 
 impl Source {
-    /// Rebuilds the tree at `at`. Blocks, and writes nothing.
+    /// Rebuilds the nodes of `scope` at `at`. Blocks, and writes nothing.
     ///
     /// # Errors
     /// The point is missing or ambiguous, or the root of `scope` did not exist then.
@@ -91,7 +100,7 @@ impl Source {
         scope: Scope,
         notify: &mut dyn FnMut(RestoreWarning),
     ) -> anyhow::Result<Target> {
-        let path = &scope.path;
+        let (path, nodes) = (&scope.path, scope.nodes());
         let (state, timeline, hint) = match self {
             Source::Backup(backup) => {
                 let archive = backup.open()?;
@@ -100,11 +109,12 @@ impl Source {
                 // The live tree may have the missing writes, and the restore would revert them.
                 selection.require_complete(|point| format!("restore that with {point}"))?;
                 let state = loop {
-                    let replayed = match selection.is_verified {
-                        true => replay_verified_chain(&archive, &selection.chain).map(Some),
-                        false => replay_exact_chain(&archive, &selection.chain),
-                    };
-                    match replayed {
+                    match replay_selected(
+                        &archive,
+                        &selection.chain,
+                        &nodes,
+                        !selection.is_verified,
+                    ) {
                         Err(error @ ChainError::Inconsistent(_)) => {
                             if let Some(warning) =
                                 selection.bypass_mismatch(&archive, error.into())?
@@ -116,8 +126,8 @@ impl Source {
                             selection.bypass_damaged_object(error, notify)?
                         }
                         Err(error) => return Err(error.into()),
-                        Ok(None) => selection.bypass_inexact_snapshot()?,
-                        Ok(Some(state)) => break state,
+                        Ok((_, true)) => selection.bypass_inexact_snapshot()?,
+                        Ok((state, false)) => break state,
                     }
                 };
                 selection.require_monotonic_time(backup, &archive, state.zxid)?;
@@ -131,7 +141,7 @@ impl Source {
                     log_dir: log_dir.clone(),
                     ..Sources::default()
                 };
-                let state = sources.tree_at(at)?;
+                let state = selected_at(&sources, at, &nodes)?;
                 let hint = state
                     .tree
                     .get(path)
@@ -185,11 +195,8 @@ fn find_in_backup(
         .filter(|line| !line.spans.is_empty())
     {
         let timeline = &line.timeline;
-        let end = replay_chain(
-            archive,
-            &catalog.chain(&PointInTime::Latest, Some(timeline))?,
-            None,
-        )?;
+        let chain = catalog.chain(&PointInTime::Latest, Some(timeline))?;
+        let (end, _) = replay_selected(archive, &chain, &Selection::of(path, Depth::Node), true)?;
         if end.tree.get(path).is_some() {
             return Ok(Some(format!(
                 "It exists at the end of timeline {timeline}: restore it with --timeline {timeline} --at {:#x}",
@@ -220,9 +227,10 @@ fn find_in_backup(
 
 fn find_in_data_dir(sources: &Sources, path: &str) -> anyhow::Result<Option<String>> {
     let mut finder = DeletionFinder::new(path);
-    sources.walk(
-        &PointInTime::Zxid(0),
-        &PointInTime::Latest,
+    walk_selected(
+        sources,
+        (&PointInTime::Zxid(0), &PointInTime::Latest),
+        &Selection::of(path, Depth::Subtree),
         &|changed| is_within(changed, path),
         &mut |event| {
             if let HistoryEvent::Transaction(transaction) = event {
