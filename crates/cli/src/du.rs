@@ -11,6 +11,7 @@ use clap::Args;
 use serde::Serialize;
 use zooid_client::Options;
 use zooid_config::ConfigSources;
+use zooid_node::internal::{Depth, Selection, select};
 use zooid_node::recover::Recovery;
 use zooid_options::Connection;
 use zooid_probe::DEFAULT_TIMEOUT;
@@ -23,6 +24,7 @@ use zooid_subtree::Walker;
 use zooid_subtree::internal::estimate_usage;
 use zooid_subtree::usage::{Size, Usage};
 
+use crate::memory_args::MemoryArgs;
 use crate::progress::ProgressBar;
 use crate::target::{Reach, TargetArgs};
 use crate::text::{self, ColumnAlignment, table};
@@ -74,6 +76,8 @@ pub(crate) struct DuArgs {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    memory: MemoryArgs,
     #[command(flatten)]
     connection: TargetArgs,
 }
@@ -179,6 +183,7 @@ async fn is_zooid(connection: &Connection, server: Option<SocketAddr>) -> bool {
 
 /// Streams a snapshot, or recovers a data directory without changing it. Returns the path that was read.
 fn from_file(file: &Path, args: &DuArgs, usage: &mut Usage) -> anyhow::Result<String> {
+    let _watchdog = args.memory.watch(1);
     let found = OsFileSystem.stat(file);
     let Some(found) = found.with_context(|| file.display().to_string())? else {
         bail!("{}: there is no such file", file.display());
@@ -203,6 +208,11 @@ fn from_file(file: &Path, args: &DuArgs, usage: &mut Usage) -> anyhow::Result<St
     let config = server_config::load(sources)?.config;
     let options = zooid_runtime::settings::storage_options::recover_options(&config);
     let mut recovery = Recovery::new(&config.settings, |_| {});
+    let selection = Selection::of(&args.path, Depth::Subtree);
+    if selection.is_all() {
+        args.memory.require_tree(&dirs, 1)?;
+    }
+    select(&mut recovery, &selection);
     recover(&OsFileSystem, &dirs, &options, &mut recovery)?;
     usage.add_tree(&recovery.finish()?.tree);
     Ok(dir.display().to_string())

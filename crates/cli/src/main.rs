@@ -27,6 +27,7 @@ mod limit;
 mod link;
 mod logging;
 mod member;
+mod memory_args;
 mod migrate;
 mod mount;
 mod output;

@@ -10,6 +10,7 @@ use zooid_ops::container::implied_config_path;
 use zooid_ops::reset::Reset;
 use zooid_ops::{java_env, membership};
 
+use crate::memory_args::MemoryArgs;
 use crate::server_config::{Properties, ServeArgs};
 use crate::{check_config, output, serve, verify};
 
@@ -109,7 +110,7 @@ impl CheckConfigArgs {
 /// Check a data directory without changing it.
 ///
 /// The exit code is 0 if a server would start with every logged transaction, and 1 otherwise. Damage in files that
-/// startup does not need is reported but does not affect the exit code.
+/// startup does not need is reported but does not affect the exit code. It is 2 if the tree does not fit in the free memory.
 #[derive(Args)]
 pub(crate) struct VerifyArgs {
     /// Data directory (dataDir) [default: that of the configuration file].
@@ -126,6 +127,8 @@ pub(crate) struct VerifyArgs {
     config: Option<PathBuf>,
     #[command(flatten)]
     properties: Properties,
+    #[command(flatten)]
+    memory: MemoryArgs,
 }
 
 impl VerifyArgs {
@@ -135,6 +138,6 @@ impl VerifyArgs {
             data_dir: self.dir,
             ..sources
         };
-        verify::run(sources, self.log_dir, self.json)
+        verify::run(sources, self.log_dir, self.json, &self.memory)
     }
 }

@@ -10,9 +10,19 @@ use zooid_store::internal::preserved_locations;
 use zooid_store::layout::{LOCK_FILE, ZxidFile};
 use zooid_store::{DataDirs, OsFileSystem};
 
+use crate::memory_args::MemoryArgs;
+
+/// The exit code if nothing is known about the data.
+const EXIT_UNCHECKED: u8 = 2;
+
 /// Verifies the directories of a configuration; `log_dir` overrides its dataLogDir. Exits with 0
 /// only if a server would start with all its data.
-pub(crate) fn run(sources: ConfigSources, log_dir: Option<PathBuf>, json: bool) -> ExitCode {
+pub(crate) fn run(
+    sources: ConfigSources,
+    log_dir: Option<PathBuf>,
+    json: bool,
+    memory: &MemoryArgs,
+) -> ExitCode {
     let mut config = match crate::server_config::load(sources) {
         Ok(loaded) => loaded.config,
         Err(error) => {
@@ -22,6 +32,11 @@ pub(crate) fn run(sources: ConfigSources, log_dir: Option<PathBuf>, json: bool) 
     };
     config.data_log_dir = log_dir.unwrap_or(config.data_log_dir);
     let dirs = DataDirs::new(&config.data_dir, Some(config.data_log_dir.clone()));
+    if let Err(error) = memory.require_tree(&dirs, 1) {
+        crate::output::print_error(&format!("zooid: {error}"));
+        return ExitCode::from(EXIT_UNCHECKED);
+    }
+    let _watchdog = memory.watch(EXIT_UNCHECKED.into());
     let (report, repair) = verify_with_repairs(&OsFileSystem, &dirs, &config);
     let is_intact = report.outcome.is_ok() && repair.damage.is_none() && repair.recovery.is_none();
     let text = match json {

@@ -5,6 +5,9 @@ pub use crate::control::policy_update::{PolicyUpdate, UpdatePolicy};
 pub use crate::control::policy_view::{
     AclEntry, DenialView, DescribePolicy, PolicyView, SubtreeAclView,
 };
+pub use crate::resources::command_memory::{
+    MemoryShortage, MemoryWatchdog, require_memory_for_tree,
+};
 pub use crate::resources::memory_monitor::monitor_memory;
 pub use crate::security::file_modes::{is_in_private_directory, readable_secrets};
 pub use crate::settings::reload::messages::PolicyPlan;

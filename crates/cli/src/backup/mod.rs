@@ -15,6 +15,7 @@ use zooid_ops::internal::{ListingWithKeys, gaps_between, verify_in_slices};
 use zooid_options::SessionArgs;
 use zooid_store::DataDirs;
 
+use crate::memory_args::MemoryArgs;
 use crate::progress::during;
 use crate::target::{Reach, Target, read_config, report_unselected, without_current_context};
 use crate::{executor, output, text};
@@ -54,7 +55,12 @@ enum Command {
     /// Replay a whole backup and check it against the digests in the log.
     ///
     /// Exit codes: 0, intact; 1, an object is damaged or missing; 2, the backup could not be read.
-    Verify(ArchiveArgs),
+    Verify {
+        #[command(flatten)]
+        archive: ArchiveArgs,
+        #[command(flatten)]
+        memory: MemoryArgs,
+    },
     /// Generate an encryption key, as `age-keygen` does.
     Keygen {
         /// New file for the secret key. Servers need only the public key, which is printed.
@@ -104,6 +110,8 @@ struct CreateArgs {
     /// Keep at least COUNT snapshots, and delete what precedes them.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     retain_snapshots: Option<u32>,
+    #[command(flatten)]
+    memory: MemoryArgs,
     #[command(flatten)]
     connection: SessionArgs,
 }
@@ -166,7 +174,10 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         Some(Command::List(args)) => list(&args),
-        Some(Command::Verify(args)) => verify(&args),
+        Some(Command::Verify { archive, memory }) => {
+            let _watchdog = memory.watch(2);
+            verify(&archive)
+        }
     };
     Ok(result.unwrap_or_else(|error| {
         output::print_error(&format!("zooid backup: {error:#}"));
@@ -175,6 +186,7 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
+    let _watchdog = args.memory.watch(1);
     let address = args.host.as_deref().or(args.server.as_deref());
     let target = Target {
         config: args.config.as_deref(),

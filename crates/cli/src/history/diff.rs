@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use zooid_backup::PointInTime;
 use zooid_history::ChangeKind;
+use zooid_history::internal::selected_at;
 use zooid_subtree::display::json_line;
 
 use super::json::ChangeJson;
@@ -16,7 +17,7 @@ use crate::text::shown;
 
 /// Compare a subtree at two points in time.
 ///
-/// Both trees are held in memory. Use zooid log to see the individual changes between them.
+/// Both states of the subtree are held in memory. Use zooid log to see the individual changes between them.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid diff --at yesterday /app                           since the start of yesterday
@@ -48,9 +49,12 @@ pub(super) fn run(args: &DiffArgs, location: &HistoryLocation) -> anyhow::Result
             args.at.len()
         ),
     };
-    let root = PathFilter::new(&args.path, true)?.path;
-    let old = location.sources.tree_at(&first)?.tree;
-    let new = location.sources.tree_at(&second)?.tree;
+    let filter = PathFilter::new(&args.path, true)?;
+    let (selection, root) = (filter.selection(), filter.path);
+    args.location
+        .require_memory(&location.sources, &selection, 2)?;
+    let old = selected_at(&location.sources, &first, &selection)?.tree;
+    let new = selected_at(&location.sources, &second, &selection)?.tree;
     let (patch, mut out) = (PatchFormatter::new(), stdout());
     for change in zooid_history::diff(&old, &new, &root) {
         if args.json {

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use zooid_history::internal::{Selection, data_dirs};
 use zooid_history::{AuditIndex, NoHistoryError, Sources, TransactionNotFound};
 
+use crate::memory_args::MemoryArgs;
 use crate::server_config::{self, Properties};
 use crate::text::shown;
 
@@ -27,6 +29,8 @@ pub(super) struct LocationArgs {
     /// The decryption keys of the backup.
     #[arg(long, value_name = "FILE", requires = "backup")]
     key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) memory: MemoryArgs,
 }
 
 /// The resolved options.
@@ -42,6 +46,19 @@ pub(super) struct HistoryLocation {
 }
 
 impl LocationArgs {
+    /// Fails if `selection` is the whole tree, and `copies` of it do not fit in memory.
+    pub(super) fn require_memory(
+        &self,
+        sources: &Sources,
+        selection: &Selection,
+        copies: u64,
+    ) -> anyhow::Result<()> {
+        match data_dirs(sources).filter(|_| selection.is_all()) {
+            Some(dirs) => self.memory.require_tree(&dirs, copies),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn resolve(&self) -> anyhow::Result<HistoryLocation> {
         let mut sources = Sources {
             data_dir: self.data_dir.clone(),

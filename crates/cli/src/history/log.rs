@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use clap::Args;
 use jiff::Timestamp;
 use zooid_backup::PointInTime;
+use zooid_history::internal::walk_selected;
 use zooid_history::{AuditIndex, HistoryEvent};
 
 use super::format::Format;
@@ -84,9 +85,13 @@ pub(super) fn run(args: &LogArgs, location: &HistoryLocation) -> anyhow::Result<
     };
     let mut newest_ms = 0;
     let since = args.since.unwrap_or(PointInTime::Zxid(0));
-    let walked = location.sources.walk(
-        &since,
-        &args.until,
+    let selection = filter.selection();
+    args.location
+        .require_memory(&location.sources, &selection, 1)?;
+    let walked = walk_selected(
+        &location.sources,
+        (&since, &args.until),
+        &selection,
         &|path| filter.matches(path),
         &mut |event| {
             let text = match event {

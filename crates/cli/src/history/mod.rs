@@ -17,6 +17,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Subcommand;
+use zooid_history::internal::{Depth, Selection};
 use zooid_proto::path;
 use zooid_tree::visit::is_below;
 
@@ -37,6 +38,7 @@ pub(crate) fn run(command: HistoryCommand) -> anyhow::Result<ExitCode> {
         HistoryCommand::Diff(args) => &args.location,
         HistoryCommand::Undo(args) => &args.location,
     };
+    let _watchdog = location.memory.watch(1);
     let location = location.resolve()?;
     let result = match &command {
         HistoryCommand::Log(args) => log::run(args, &location),
@@ -69,6 +71,17 @@ impl PathFilter {
         path::validate(path).with_context(|| format!("{text:?} is not a path"))?;
         let path = path.to_owned();
         Ok(PathFilter { path, recursive })
+    }
+
+    fn selection(&self) -> Selection {
+        Selection::of(
+            &self.path,
+            if self.recursive {
+                Depth::Subtree
+            } else {
+                Depth::Node
+            },
+        )
     }
 
     fn matches(&self, path: &str) -> bool {

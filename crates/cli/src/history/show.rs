@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use zooid_backup::PointInTime;
+use zooid_history::internal::{Depth, Selection, selected_at};
 use zooid_history::{Node, TreeAt};
 use zooid_model::id::HexId;
 use zooid_subtree::display::{self, json_line};
@@ -65,7 +66,15 @@ pub(super) fn run(args: &ShowArgs, location: &HistoryLocation) -> anyhow::Result
     let dated = named.and_then(|(path, at)| Some((path, at.parse::<PointInTime>().ok()?)));
     let (path, at) = dated.unwrap_or((&args.what, PointInTime::Latest));
     let path = PathFilter::new(path, false)?.path;
-    let TreeAt { tree, zxid, .. } = location.sources.tree_at(&at)?;
+    let depth = match args.recursive {
+        true => Depth::Subtree,
+        false if args.stat || args.list || args.json => Depth::Children,
+        false => Depth::Node,
+    };
+    let selection = Selection::of(&path, depth);
+    args.location
+        .require_memory(&location.sources, &selection, 1)?;
+    let TreeAt { tree, zxid, .. } = selected_at(&location.sources, &at, &selection)?;
     let (Some(found), Some(node)) = (tree.get(&path), Node::at(&tree, &path)) else {
         let path = shown(&path);
         let hint = match named.map(|(_, at)| at.parse::<PointInTime>()) {

@@ -19,6 +19,7 @@ use zooid_store::DataDirs;
 
 use crate::advice;
 use crate::executor::block_on;
+use crate::memory_args::MemoryArgs;
 use crate::output::{self, print_error};
 use crate::progress::{self, during};
 use crate::repair_output::{self, AboveZxidArg};
@@ -105,6 +106,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "N", requires = "live", conflicts_with = "keep_new")]
     allow_deletes: Option<u64>,
     #[command(flatten)]
+    memory: MemoryArgs,
+    #[command(flatten)]
     session: SessionArgs,
 }
 
@@ -158,7 +161,13 @@ fn into_ensemble(args: &RestoreArgs, backup: Option<BackupSource>) -> anyhow::Re
         ),
     };
     let connection = ensemble.resolve(Reach::LocalFirst)?;
-    let scope = Scope::new(args.path.as_deref().unwrap_or("/"))?;
+    let path = args.path.as_deref().unwrap_or("/");
+    let scope = Scope::new(path)?;
+    if let (Source::DataDir { data_dir, .. }, "/") = (&source, path) {
+        args.memory
+            .require_tree(&DataDirs::new(data_dir, None), 1)?;
+    }
+    let _watchdog = args.memory.watch(1);
     let target = during("reading", || source.load(&args.at, scope, &mut warn))?;
     if !args.json {
         print_error(&format!("restore point: {}", target.point));
@@ -212,6 +221,7 @@ fn to_directory(args: &RestoreArgs, backup: &BackupSource) -> anyhow::Result<Exi
         above_zxid: args.minimum.above_zxid,
         policy_at: args.policy_at,
     };
+    let _watchdog = args.memory.watch(1);
     let run = || block_on(restore_with(backup, &args.at, &options, choices, &mut warn));
     let RestoredDirectory {
         result: restored,

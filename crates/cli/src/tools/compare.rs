@@ -7,6 +7,7 @@ use clap::Args;
 use zooid_inspect::Thresholds;
 
 use super::stdout;
+use crate::memory_args::MemoryArgs;
 
 /// Compare two snapshots (zkSnapshotComparer.sh).
 ///
@@ -50,9 +51,12 @@ pub(crate) struct CompareArgs {
     /// List only the nodes that were added (+), removed (-) or changed (~: data, acl).
     #[arg(long, conflicts_with_all = ["bytes", "nodes", "debug", "interactive"])]
     changes: bool,
+    #[command(flatten)]
+    memory: MemoryArgs,
 }
 
 pub(super) fn run(args: &CompareArgs) -> anyhow::Result<ExitCode> {
+    let _watchdog = args.memory.watch(1);
     if args.changes {
         zooid_inspect::changed_nodes(&args.left, &args.right, &mut stdout())?;
     } else {

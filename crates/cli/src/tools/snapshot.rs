@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::{format, stdout};
+use crate::memory_args::MemoryArgs;
 use crate::output::print_error;
 
 /// Print a snapshot (zkSnapShotToolkit.sh).
@@ -38,6 +39,8 @@ pub(crate) struct SnapshotArgs {
     /// paths are held in memory.
     #[arg(long)]
     ncdu: bool,
+    #[command(flatten)]
+    memory: MemoryArgs,
 }
 
 pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
@@ -53,6 +56,7 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
         print_error(&format!("zooid: {}: {wrong}", path.display()));
         return Ok(ExitCode::from(2));
     }
+    let _watchdog = args.memory.watch(1);
     let mut out = stdout();
     match args.ncdu {
         true => zooid_inspect::ncdu(path, &mut out)?,
@@ -78,9 +82,12 @@ pub(crate) struct SummaryArgs {
     /// Maximum depth below START; 0 shows every node that has children.
     #[arg(default_value_t = 0)]
     depth: usize,
+    #[command(flatten)]
+    memory: MemoryArgs,
 }
 
 pub(super) fn summary(args: &SummaryArgs) -> anyhow::Result<ExitCode> {
+    let _watchdog = args.memory.watch(1);
     zooid_inspect::summary(&args.file, &args.start, args.depth, &mut stdout())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -55,6 +55,14 @@ pub struct Thread {
     pub waits_in: String,
 }
 
+/// The memory that this process can still allocate, under the tightest limit of the machine and its cgroups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FreeMemory {
+    pub(crate) limit: u64,
+    /// Includes the cache that the kernel can reclaim.
+    pub(crate) free: u64,
+}
+
 /// The size of this process. Values that the operating system does not report are absent.
 #[derive(Debug, Default)]
 pub struct ProcessSize {

@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::process::Rlimit;
 
-use crate::platform::ProcessSize;
+use crate::platform::{FreeMemory, ProcessSize};
 
 /// The unit of CPU time in `/proc`, which is the same on all supported architectures.
 pub(super) const TICKS_PER_SECOND: f64 = 100.0;
@@ -18,37 +18,108 @@ pub fn memory_limit() -> Option<u64> {
 
 /// Returns the lowest of the machine's memory and the limits of this process's cgroups.
 fn limit(root: &Path) -> Option<u64> {
-    let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
-    let mut limits = Vec::new();
-    for line in read("proc/self/cgroup").lines() {
+    let machine = find_memory(&read(&root.join("proc/meminfo")), "MemTotal:");
+    let groups = memory_groups(root);
+    groups
+        .iter()
+        .filter_map(MemoryGroup::limit)
+        .chain(machine)
+        .min()
+}
+
+/// Returns the memory that this process can still allocate.
+pub(crate) fn free_memory() -> Option<FreeMemory> {
+    free(Path::new("/"))
+}
+
+fn free(root: &Path) -> Option<FreeMemory> {
+    let text = read(&root.join("proc/meminfo"));
+    let machine = find_memory(&text, "MemTotal:").zip(find_memory(&text, "MemAvailable:"));
+    let groups = memory_groups(root);
+    let groups = groups.iter().filter_map(|group| {
+        let limit = group.limit()?;
+        Some((limit, limit.saturating_sub(group.unreclaimable()?)))
+    });
+    let (limit, free) = groups.chain(machine).min_by_key(|&(_, free)| free)?;
+    Some(FreeMemory { limit, free })
+}
+
+/// Asks the kernel to kill this process first if memory runs out. That needs no privilege.
+pub(crate) fn prefer_as_oom_victim() {
+    let _ = fs::write("/proc/self/oom_score_adj", "1000");
+}
+
+fn read(file: &Path) -> String {
+    fs::read_to_string(file).unwrap_or_default()
+}
+
+/// The directory of a cgroup with the memory controller.
+struct MemoryGroup {
+    dir: PathBuf,
+    is_v2: bool,
+}
+
+/// Returns this process's cgroups and their ancestors, whose limits also apply. A container may see
+/// only the root of the path.
+fn memory_groups(root: &Path) -> Vec<MemoryGroup> {
+    let mut groups = Vec::new();
+    for line in read(&root.join("proc/self/cgroup")).lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
             continue;
         };
-        let (base, files) = match controllers {
-            "" => ("sys/fs/cgroup", [("memory.max", ""), ("memory.high", "")]),
+        let (base, is_v2) = match controllers {
+            "" => ("sys/fs/cgroup", true),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                // Only the statistics show the limit of a parent that is hidden, as on ECS.
-                let inherited = ("memory.stat", "hierarchical_memory_limit ");
-                (
-                    "sys/fs/cgroup/memory",
-                    [("memory.limit_in_bytes", ""), inherited],
-                )
+                ("sys/fs/cgroup/memory", false)
             }
             _ => continue,
         };
-        // The limits of ancestor cgroups also apply. A container may see only the root of the path.
-        // An unlimited cgroup reports `max` or a number larger than physical memory.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            for (file, key) in files {
-                let text = read(&format!("{base}/{}/{file}", group.display()));
-                let value = text.lines().find_map(|line| line.strip_prefix(key));
-                limits.extend(value.and_then(|value| value.trim().parse::<u64>().ok()));
-            }
+            let dir = root.join(base).join(group);
+            groups.push(MemoryGroup { dir, is_v2 });
         }
     }
-    limits.extend(find_memory(&read("proc/meminfo"), "MemTotal:"));
-    limits.into_iter().min()
+    groups
+}
+
+impl MemoryGroup {
+    /// An unlimited cgroup reports `max` or a number larger than physical memory.
+    fn limit(&self) -> Option<u64> {
+        let files = match self.is_v2 {
+            true => [("memory.max", ""), ("memory.high", "")],
+            // Only the statistics show the limit of a parent that is hidden, as on ECS.
+            false => [
+                ("memory.limit_in_bytes", ""),
+                ("memory.stat", "hierarchical_memory_limit "),
+            ],
+        };
+        let value = |(file, key)| number(&read(&self.dir.join(file)), key);
+        files.into_iter().filter_map(value).min()
+    }
+
+    fn unreclaimable(&self) -> Option<u64> {
+        let (usage, caches): (_, &[&str]) = match self.is_v2 {
+            true => (
+                "memory.current",
+                &["active_file ", "inactive_file ", "slab_reclaimable "],
+            ),
+            false => (
+                "memory.usage_in_bytes",
+                &["total_active_file ", "total_inactive_file "],
+            ),
+        };
+        let used = number(&read(&self.dir.join(usage)), "")?;
+        let statistics = read(&self.dir.join("memory.stat"));
+        let cached = caches.iter().filter_map(|key| number(&statistics, key));
+        Some(used.saturating_sub(cached.sum()))
+    }
+}
+
+/// Parses the rest of the first line that starts with `key`.
+fn number(text: &str, key: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(key))?;
+    value.trim().parse().ok()
 }
 
 /// Returns a function that measures the memory of this process that the kernel cannot drop. It keeps
@@ -124,13 +195,48 @@ mod tests {
     use super::*;
 
     fn limit_with(files: &[(&str, &str)]) -> Option<u64> {
+        limit(root_with(files).path())
+    }
+
+    #[test]
+    fn reclaimable_cache_is_free_and_the_fullest_group_counts() {
+        let free_with = |files: &[_]| free(root_with(files).path()).map(|it| (it.limit, it.free));
+        let machine = ("proc/meminfo", "MemTotal: 8 kB\nMemAvailable: 4 kB\n");
+        assert_eq!(free_with(&[machine]), Some((8192, 4096)));
+        let v2 = [
+            machine,
+            ("proc/self/cgroup", "0::/pod/one\n"),
+            ("sys/fs/cgroup/pod/one/memory.max", "900\n"),
+            ("sys/fs/cgroup/pod/one/memory.current", "100\n"),
+            ("sys/fs/cgroup/pod/memory.max", "1000\n"),
+            ("sys/fs/cgroup/pod/memory.current", "1000\n"),
+            (
+                "sys/fs/cgroup/pod/memory.stat",
+                "file 700\nshmem 400\ninactive_file 200\nactive_file 100\n",
+            ),
+        ];
+        assert_eq!(free_with(&v2), Some((1000, 300)));
+        let v1 = [
+            machine,
+            ("proc/self/cgroup", "4:memory:/hidden\n"),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "1000\n"),
+            ("sys/fs/cgroup/memory/memory.usage_in_bytes", "990\n"),
+            (
+                "sys/fs/cgroup/memory/memory.stat",
+                "active_file 1\ntotal_inactive_file 40\ntotal_active_file 50\n",
+            ),
+        ];
+        assert_eq!(free_with(&v1), Some((1000, 100)));
+    }
+
+    fn root_with(files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in files {
             let path = root.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        limit(root.path())
+        root
     }
 
     #[test]

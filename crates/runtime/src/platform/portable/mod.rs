@@ -225,6 +225,14 @@ pub fn memory_limit() -> Option<u64> {
     *TOTAL
 }
 
+/// Returns `None`: the system swaps instead of killing a process.
+pub(crate) fn free_memory() -> Option<super::FreeMemory> {
+    None
+}
+
+/// Does nothing, for the same reason.
+pub(crate) fn prefer_as_oom_victim() {}
+
 /// Returns the machine's available memory, which is unknown, and its total memory in bytes.
 pub fn machine_memory() -> (Option<u64>, Option<u64>) {
     (None, memory_limit())
