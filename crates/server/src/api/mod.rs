@@ -18,6 +18,7 @@ mod openapi;
 pub(crate) mod problem;
 pub(crate) mod query;
 pub(crate) mod response;
+mod second_tree;
 pub(crate) mod session_pool;
 #[cfg(test)]
 mod tests;

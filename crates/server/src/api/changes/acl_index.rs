@@ -3,6 +3,7 @@
 use super::cursor::Cursor;
 use super::error::StreamError;
 use super::restrictions::{ReadRestrictions, RestrictedAcl, may_read};
+use crate::api::second_tree;
 use crate::api::visibility::ReadPermissions;
 use anyhow::anyhow;
 use std::collections::{BTreeSet, HashMap};
@@ -10,12 +11,11 @@ use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::sync::{Arc, LazyLock};
 use zooid_history::{EffectKind, EphemeralOwners, NodeEffect, NodeMode, SizeLimit, effects, parts};
 use zooid_model::api::changes::ChangeKind;
-use zooid_node::Settings;
 use zooid_node::recover::Recovery;
+use zooid_node::{ServerState, Settings};
 use zooid_proto::path;
 use zooid_proto::records::{Acl, Stat, perms};
 use zooid_proto::txn::{LogEntry, TxnHeader};
-use zooid_runtime::resources::memory_limit;
 use zooid_store::recover::RecoveryTarget as _;
 use zooid_store::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink};
 use zooid_tree::Tree;
@@ -23,14 +23,10 @@ use zooid_tree::owner::EphemeralType;
 
 /// The size limit of the second tree, which supplies previous values.
 const MAX_NODES: usize = 1_000_000;
-const MAX_BYTES: usize = 256 << 20;
 
-/// That limit, reduced on a server with little memory.
-pub(super) fn size_limit() -> SizeLimit {
-    SizeLimit {
-        nodes: MAX_NODES,
-        bytes: memory_limit::at_most(MAX_BYTES, 4) as i64,
-    }
+/// The size of the second tree that can be built now.
+pub(super) fn size_limit(shared: &ServerState) -> SizeLimit {
+    second_tree::limit_now(shared, MAX_NODES)
 }
 
 /// The number of ACLs kept for deduplication. Most nodes share one of a few.
@@ -84,18 +80,18 @@ pub(super) struct AclIndex {
 
 impl AclIndex {
     /// Builds the index from the snapshot that `read` streams. Also returns the zxid from which the index is exact,
-    /// because Java's snapshots are fuzzy.
+    /// because Java's snapshots are fuzzy. With `tree_limit`, the index has a second tree.
     pub(super) fn load(
         settings: &Settings,
         zxid: i64,
-        with_tree: bool,
+        tree_limit: Option<SizeLimit>,
         read: impl FnOnce(&mut dyn SnapshotSink) -> anyhow::Result<SnapshotMeta>,
     ) -> Result<(AclIndex, i64), StreamError> {
         let mut settings = settings.clone();
         settings.digest = false;
         let mut loading = AclIndexLoader {
             lists: HashMap::new(),
-            tree: with_tree.then(|| Recovery::new(&settings, |_| {})),
+            tree: tree_limit.map(|_| Recovery::new(&settings, |_| {})),
             index: AclIndex {
                 settings,
                 restricted: HashMap::new(),
@@ -106,8 +102,7 @@ impl AclIndex {
                 restrictions: None,
             },
         };
-        if let Some(tree) = &mut loading.tree {
-            let SizeLimit { nodes, bytes } = size_limit();
+        if let (Some(tree), Some(SizeLimit { nodes, bytes })) = (&mut loading.tree, tree_limit) {
             tree.limit(nodes, bytes);
             tree.begin();
         }
@@ -135,11 +130,11 @@ impl AclIndex {
                 .is_none_or(ReadRestrictions::is_empty)
     }
 
-    /// Whether the second tree, if there is one, is within [`size_limit`].
+    /// Whether the second tree, if there is one, has stayed within its limit.
     pub(super) fn is_within_limit(&self) -> bool {
         self.tree
             .as_ref()
-            .is_none_or(|tree| size_limit().allows(tree))
+            .is_none_or(|tree| second_tree::limit(MAX_NODES).allows(tree))
     }
 
     /// Whether the ACLs that a path has had since `zxid` still let the caller see a change of that time.

@@ -173,7 +173,7 @@ impl PageSource {
         wake: Box<dyn ConnWaker>,
     ) -> Result<PageSource, StreamError> {
         let shared = &server.shared;
-        if with_tree && !size_limit().allows(&shared.tree.read()) {
+        if with_tree && !size_limit(shared).allows(&shared.tree.read()) {
             return Err(StreamError::TooLarge);
         }
         let replaced = shared.feed.snapshots();
@@ -351,7 +351,12 @@ impl BaseIndex {
         };
         let zxid = walk.zxid;
         let read = |sink: &mut dyn SnapshotSink| read_walk(shared, walk, generation, sink);
-        match AclIndex::load(shared.settings(), zxid, with_tree, read) {
+        match AclIndex::load(
+            shared.settings(),
+            zxid,
+            with_tree.then(|| size_limit(shared)),
+            read,
+        ) {
             Ok((index, _)) => Ok(BaseIndex {
                 index,
                 zxid,
@@ -432,7 +437,8 @@ impl BaseIndex {
         for snapshot in storage.snapshots_upto(after) {
             let snapshot = snapshot.map_err(|error| unreadable(storage, after, error))?;
             let zxid = snapshot.zxid();
-            match AclIndex::load(server.shared.settings(), zxid, with_tree, |sink| {
+            let tree_limit = with_tree.then(|| size_limit(&server.shared));
+            match AclIndex::load(server.shared.settings(), zxid, tree_limit, |sink| {
                 snapshot.read(sink)
             }) {
                 Ok((index, exact_from)) if exact_from <= after || !must_be_exact => {

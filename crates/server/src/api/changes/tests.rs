@@ -34,7 +34,13 @@ fn fresh(with_tree: bool) -> AclIndex {
         sink.node(&root).map_err(anyhow::Error::msg)?;
         Ok(SnapshotMeta::default())
     };
-    let (index, exact) = AclIndex::load(&Settings::default(), 0, with_tree, read).unwrap();
+    let (index, exact) = AclIndex::load(
+        &Settings::default(),
+        0,
+        with_tree.then(|| crate::api::second_tree::limit(1000)),
+        read,
+    )
+    .unwrap();
     assert_eq!(exact, 0);
     index
 }

@@ -1,6 +1,7 @@
 //! `GET /v1/backups`: lists the restorable points in time, and previews what a restore would change.
 
 use crate::api::problem::Problem;
+use crate::api::second_tree;
 use crate::api::visibility::ReadPermissions;
 use crate::backup;
 use crate::state::Server;
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use zooid_backup::{BackupError, PointInTime, TimelineEntry};
-use zooid_history::{ChainError, RestoreAction, RestorePreview, SizeLimit, replay_chain};
+use zooid_history::{ChainError, RestoreAction, RestorePreview, replay_chain};
 use zooid_http::axum::http::StatusCode;
 use zooid_model::api::backups::{
     self as wire, BackupStatus, BackupTimeline, Preview, PreviewChange, PreviewKind, RestorePoint,
@@ -16,7 +17,6 @@ use zooid_model::api::backups::{
 };
 use zooid_model::id::HexId;
 use zooid_runtime::internal::may_reach;
-use zooid_runtime::resources::memory_limit;
 
 /// How long a listing is reused. Listing an object store costs time and money.
 const LISTING_TTL: Duration = Duration::from_secs(10);
@@ -24,8 +24,7 @@ const LISTING_TTL: Duration = Duration::from_secs(10);
 /// The number of snapshots that are listed, newest first.
 const MAX_POINTS: usize = 100;
 
-/// The size limits of a preview, for each of the two trees in memory.
-const MAX_BYTES: usize = 256 << 20;
+/// The size limit of a preview, for each of the two trees in memory.
 const MAX_NODES: usize = 2_000_000;
 
 /// The number of paths that a preview names.
@@ -137,8 +136,8 @@ pub(super) fn preview(
     at: &PointInTime,
 ) -> Result<Preview, Problem> {
     let too_large = || {
-        let why = "the tree is too large for a second copy in this server's memory: run `zooid restore --dry-run` on \
-                   another machine";
+        let why = "the tree is too large for a second copy in this server's memory: run `zooid restore --path PATH --dry-run`, \
+                   which loads only that subtree";
         Problem::new(StatusCode::INSUFFICIENT_STORAGE, why)
     };
     let Some(config) = &server.config().backup else {
@@ -148,10 +147,7 @@ pub(super) fn preview(
         ));
     };
     let shared = &server.shared;
-    let limit = SizeLimit {
-        nodes: MAX_NODES,
-        bytes: memory_limit::at_most(MAX_BYTES, 4) as i64,
-    };
+    let limit = second_tree::limit_now(shared, MAX_NODES);
     if !limit.allows(&shared.tree.read()) {
         return Err(too_large());
     }
