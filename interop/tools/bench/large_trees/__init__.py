@@ -1,0 +1,1 @@
+"""The parts of `interop/run bench large`."""
