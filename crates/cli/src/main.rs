@@ -191,6 +191,7 @@ fn main() -> ExitCode {
     zooid_runtime::storage::disk::set_memory_release(
         zooid_allocator::internal::release_freed_memory,
     );
+    zooid_runtime::internal::load_trees_in_parallel();
     let words = argv::normalize(std::env::args_os().collect());
     match parse(&words) {
         Ok(cli) => exit_code(run(cli.command.unwrap_or(Command::Serve(cli.serve)))),

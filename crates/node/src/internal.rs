@@ -11,6 +11,7 @@ pub use crate::leader_priority::LeaderPriority;
 pub use crate::local_token::LocalToken;
 pub use crate::log_transfer::encode_log;
 pub use crate::policy_node::{policy_writer, read_policy, replace_policy};
+pub use crate::recover::loader::{BatchExecutor, set_batch_executor};
 pub use crate::recover::selection::{Depth, Selection};
 pub use crate::sessions::passwords::has_secret_password;
 pub use crate::shared::access_change::AccessChange;

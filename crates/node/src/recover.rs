@@ -1,5 +1,6 @@
 //! Rebuilds the tree from a data directory by loading a snapshot and replaying the log after it.
 
+pub(crate) mod loader;
 pub(crate) mod selection;
 
 use crate::Settings;
@@ -7,6 +8,7 @@ use crate::Settings;
 pub use crate::compat::recover::*;
 use crate::continuity::{Continuity, last_change, operations};
 use crate::shared::DigestLog;
+use loader::SnapshotLoader;
 use selection::Selection;
 use std::collections::VecDeque;
 use std::mem;
@@ -17,9 +19,7 @@ use zooid_proto::zxid;
 use zooid_store::recover::{EntryLocation, Progress, RecoveryTarget};
 use zooid_store::snapshot::{SnapshotDigest, SnapshotMeta, SnapshotNode, SnapshotSink};
 use zooid_tree::owner::CONTAINER_OWNER;
-use zooid_tree::{
-    DIGEST_VERSION, EphemeralType, LoadError, Tree, TreeLoader, TreeOptions, node_digest,
-};
+use zooid_tree::{DIGEST_VERSION, EphemeralType, LoadError, Tree, TreeOptions, node_digest};
 use zooid_zab::Proposal;
 
 /// Builds a tree from the records that the store reads.
@@ -104,7 +104,7 @@ pub enum RecoveryProgress<'a> {
 const NODES_PER_REPORT: u64 = 1 << 16;
 
 enum State {
-    Loading(Box<TreeLoader>),
+    Loading(SnapshotLoader),
     Replaying(Box<Tree>),
 }
 
@@ -352,7 +352,17 @@ impl<'p> Recovery<'p> {
         }
     }
 
-    fn loader(&mut self) -> &mut TreeLoader {
+    /// Completes the tree of a snapshot. Only then has every node been checked.
+    pub(crate) fn end_nodes(&mut self) -> Result<(), String> {
+        if let State::Loading(loader) = &mut self.state {
+            let loader = mem::replace(loader, SnapshotLoader::new(self.options));
+            let tree = loader.finish().map_err(|error| error.to_string())?;
+            self.state = State::Replaying(Box::new(tree));
+        }
+        Ok(())
+    }
+
+    fn loader(&mut self) -> &mut SnapshotLoader {
         match &mut self.state {
             State::Loading(loader) => loader,
             State::Replaying(_) => unreachable!("the store begins before it fills"),
@@ -367,7 +377,7 @@ impl SnapshotSink for Recovery<'_> {
     }
 
     fn acl(&mut self, id: i64, acl: &[Acl<'_>]) -> Result<(), String> {
-        self.loader().add_acl(id, acl.to_vec());
+        self.loader().add_acl(id, acl);
         Ok(())
     }
 
@@ -389,14 +399,14 @@ impl SnapshotSink for Recovery<'_> {
             return Ok(());
         }
         self.loader()
-            .add_node(&node.path, node.data, node.acl_id, &node.stat)
+            .add_node(node)
             .map_err(|error: LoadError| error.to_string())
     }
 }
 
 impl RecoveryTarget for Recovery<'_> {
     fn begin(&mut self) {
-        self.state = State::Loading(Box::new(TreeLoader::new(self.options)));
+        self.state = State::Loading(SnapshotLoader::new(self.options));
         self.digests = DigestChecker::default();
         (self.nodes, self.bytes, self.is_partial) = (0, 0, false);
         self.continuity.newest_in_snapshot = 0;
@@ -404,16 +414,14 @@ impl RecoveryTarget for Recovery<'_> {
     }
 
     fn end_snapshot(&mut self, zxid: i64, meta: &SnapshotMeta) -> Result<(), String> {
-        let empty = State::Loading(Box::new(TreeLoader::new(self.options)));
-        let State::Loading(loader) = mem::replace(&mut self.state, empty) else {
-            unreachable!("the store begins before it ends");
+        self.end_nodes()?;
+        let State::Replaying(tree) = &mut self.state else {
+            unreachable!("the nodes have ended");
         };
-        let mut tree = loader.finish().map_err(|error| error.to_string())?;
         tree.set_last_processed_zxid(zxid);
         if self.options.digest_enabled && !self.is_partial {
-            self.digests.begin(meta.digest, &tree);
+            self.digests.begin(meta.digest, tree);
         }
-        self.state = State::Replaying(Box::new(tree));
         Ok(())
     }
 

@@ -170,6 +170,7 @@ impl<'p> IncomingSnapshot<'p> {
         let zxid = meta.last_zxid.ok_or(
             "the snapshot does not record its last zxid: it was taken without serializeLastProcessedZxid.enabled",
         )?;
+        incoming.recovery.end_nodes()?;
         incoming.ended = true;
         Ok((incoming, zxid))
     }

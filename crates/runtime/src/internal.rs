@@ -13,6 +13,7 @@ pub use crate::security::file_modes::{is_in_private_directory, readable_secrets}
 pub use crate::settings::reload::messages::PolicyPlan;
 pub use crate::startup::stateful_set::StatefulSet;
 pub use crate::startup::used_invitation::record as record_used_invitation;
+pub use crate::storage::parallel_load::load_trees_in_parallel;
 
 use crate::security::admin_token::AdminToken;
 use crate::security::visibility::ReadPermissions;

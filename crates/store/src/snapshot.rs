@@ -246,6 +246,10 @@ impl ReadBuffer {
     /// Reads until `want` bytes are buffered or the input ends. The buffer doubles as it fills, so
     /// it stays within twice the size of the data received.
     fn fill(&mut self, input: &mut impl Read, want: usize) -> io::Result<()> {
+        // A read that fills the buffer shows that larger reads would save system calls.
+        if self.end == self.buf.len() && self.end < CHUNK_BYTES {
+            self.buf.resize(2 * self.end, 0);
+        }
         self.buf.copy_within(self.start..self.end, 0);
         self.end -= self.start;
         self.start = 0;

@@ -11,6 +11,7 @@
 
 use foldhash::quality::FixedState;
 use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 use std::hash::{BuildHasher, Hasher};
 use zooid_proto::path::last_slash;
 
@@ -109,6 +110,82 @@ impl PathIndex {
             .find_entry(spread(hash.tag()), |&entry| entry == id)
             .expect("every node but the root is in the index");
         entry.remove();
+    }
+}
+
+/// The tags and IDs that a loader has not yet entered into the index, by shard. Filling one shard at a
+/// time keeps it in the CPU's cache, and sizes it once.
+#[derive(Debug, Default)]
+pub(crate) struct Unindexed(Vec<Vec<(u32, u32)>>);
+
+impl Unindexed {
+    pub(crate) fn push(&mut self, hash: PathHash, id: u32) {
+        self.shards()[hash.shard()].push((hash.tag(), id));
+    }
+
+    fn shards(&mut self) -> &mut [Vec<(u32, u32)>] {
+        if self.0.is_empty() {
+            self.0.resize_with(SHARDS, Vec::new);
+        }
+        &mut self.0
+    }
+}
+
+/// Consecutive shards of an index, with the entries that they lack.
+#[derive(Debug)]
+pub(crate) struct IndexPart<'i> {
+    shards: &'i mut [HashTable<u32>],
+    missing: &'i mut [Vec<(u32, u32)>],
+}
+
+impl PathIndex {
+    /// Divides the index into at most `count` parts.
+    pub(crate) fn parts<'i>(
+        &'i mut self,
+        unindexed: &'i mut Unindexed,
+        count: usize,
+    ) -> impl Iterator<Item = IndexPart<'i>> {
+        let len = SHARDS.div_ceil(count);
+        let parts = self
+            .shards
+            .chunks_mut(len)
+            .zip(unindexed.shards().chunks_mut(len));
+        parts.map(|(shards, missing)| IndexPart { shards, missing })
+    }
+
+    /// Returns the shard of one path.
+    pub(crate) fn part_of<'i>(
+        &'i mut self,
+        unindexed: &'i mut Unindexed,
+        hash: PathHash,
+    ) -> IndexPart<'i> {
+        let shard = hash.shard();
+        IndexPart {
+            shards: &mut self.shards[shard..=shard],
+            missing: &mut unindexed.shards()[shard..=shard],
+        }
+    }
+}
+
+impl IndexPart<'_> {
+    /// Inserts the missing entries. Returns an ID whose path is in the index already.
+    pub(crate) fn fill(
+        self,
+        tag_of: impl Fn(u32) -> u32,
+        is_same: impl Fn(u32, u32) -> bool,
+    ) -> Result<(), u32> {
+        let rehash = |&id: &u32| spread(tag_of(id));
+        for (shard, missing) in self.shards.iter_mut().zip(self.missing) {
+            shard.reserve(missing.len(), rehash);
+            for (tag, id) in std::mem::take(missing) {
+                let is_match = |&other: &u32| tag_of(other) == tag && is_same(other, id);
+                match shard.entry(spread(tag), is_match, rehash) {
+                    Entry::Occupied(_) => return Err(id),
+                    Entry::Vacant(slot) => drop(slot.insert(id)),
+                }
+            }
+        }
+        Ok(())
     }
 }
 

@@ -1,13 +1,20 @@
 //! Builds a tree from the sections of a snapshot.
 
+pub(crate) mod batch;
+
 use crate::acl::AclId;
 use crate::arena::{NodeId, ROOT};
-use crate::index::split;
+use crate::digest::node_digest;
+use crate::index::{PathHash, Unindexed, split};
 use crate::owner::EphemeralType;
 use crate::tree::{InsertPosition, Tree, TreeOptions};
+use batch::IndexJob;
 use hashbrown::HashMap;
 use std::collections::BTreeMap;
 use zooid_proto::records::{Acl, StatPersisted};
+
+/// The number of directories that a loader remembers.
+const CACHED_PARENTS: usize = 1 << 16;
 
 /// The reason that a snapshot does not describe a valid tree.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,8 +47,79 @@ pub struct TreeLoader {
     lists: HashMap<i64, Vec<Acl<'static>>, foldhash::quality::FixedState>,
     ids: HashMap<i64, AclId, foldhash::quality::FixedState>,
     tree: Option<Tree>,
-    /// Caches the previous node's parent, which is usually also the next node's.
-    dir: (String, NodeId),
+    parents: ParentCache,
+    unindexed: Unindexed,
+}
+
+/// A record of a snapshot.
+#[derive(Clone, Copy)]
+struct LoadedNode<'n> {
+    path: &'n str,
+    data: Option<&'n [u8]>,
+    acl_id: i64,
+    stat: &'n StatPersisted,
+}
+
+impl LoadedNode<'_> {
+    fn digest(self, options: TreeOptions) -> u32 {
+        match options.digest_enabled {
+            true => node_digest(self.path, self.data, self.stat) as u32,
+            false => 0,
+        }
+    }
+
+    #[inline]
+    fn check_owner(self, options: TreeOptions) -> Result<(), LoadError> {
+        let owner = self.stat.ephemeral_owner;
+        match EphemeralType::of(owner, options.extended_types, options.emulate353) {
+            EphemeralType::Illegal => Err(LoadError::IllegalOwner {
+                path: self.path.to_owned(),
+                owner,
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Finds most parents without the index, so that the index can be filled at the end.
+#[derive(Debug, Default)]
+struct ParentCache {
+    last: NodeId,
+    /// By the hash of the path. An unused slot holds the root.
+    recent: Vec<NodeId>,
+}
+
+impl ParentCache {
+    #[inline]
+    fn find(
+        &mut self,
+        tree: &mut Tree,
+        unindexed: &mut Unindexed,
+        dir: &str,
+    ) -> Result<Option<NodeId>, LoadError> {
+        if tree.dir_path(self.last) == dir {
+            return Ok(Some(self.last));
+        }
+        if self.recent.is_empty() {
+            self.recent = vec![ROOT; CACHED_PARENTS];
+        }
+        let hash = tree.index.hash(dir);
+        let slot = &mut self.recent[hash.below(CACHED_PARENTS)];
+        if tree.dir_path(*slot) != dir {
+            // A first child usually follows its parent.
+            let previous =
+                Some(tree.nodes.end() - 1).filter(|&id| id != ROOT && tree.is_at(id, dir));
+            let mut found = previous.or_else(|| tree.find_dir(dir));
+            if found.is_none() {
+                IndexJob::for_path(tree, unindexed, hash).run()?;
+                found = tree.find_dir(dir);
+            }
+            let Some(found) = found else { return Ok(None) };
+            *slot = found;
+        }
+        self.last = *slot;
+        Ok(Some(self.last))
+    }
 }
 
 impl TreeLoader {
@@ -59,7 +137,8 @@ impl TreeLoader {
             lists: HashMap::default(),
             ids: HashMap::default(),
             tree: None,
-            dir: (String::new(), ROOT),
+            parents: ParentCache::default(),
+            unindexed: Unindexed::default(),
         }
     }
 
@@ -83,53 +162,63 @@ impl TreeLoader {
         acl_id: i64,
         stat: &StatPersisted,
     ) -> Result<(), LoadError> {
-        let class = EphemeralType::of(
-            stat.ephemeral_owner,
-            self.options.extended_types,
-            self.options.emulate353,
-        );
-        if class == EphemeralType::Illegal {
-            return Err(LoadError::IllegalOwner {
-                path: path.to_owned(),
-                owner: stat.ephemeral_owner,
-            });
-        }
-        let Some(tree) = &mut self.tree else {
-            return self.add_root(path, data, acl_id, stat);
+        let node = LoadedNode {
+            path,
+            data,
+            acl_id,
+            stat,
         };
-        let no_parent = || LoadError::NoParent(path.to_owned());
-        if path.is_empty() || path == "/" {
-            return Err(LoadError::Twice(path.to_owned()));
-        }
-        let (dir, name) = split(path).ok_or_else(no_parent)?;
-        let parent = if dir == self.dir.0 {
-            self.dir.1
-        } else {
-            let id = tree.find_dir(dir).ok_or_else(no_parent)?;
-            self.dir.0.clear();
-            self.dir.0.push_str(dir);
-            self.dir.1 = id;
-            id
+        let Some(tree) = &self.tree else {
+            return self.add_root(node);
         };
         let hash = tree.index.hash(path);
         if tree.find_hashed(path, hash).is_some() {
             return Err(LoadError::Twice(path.to_owned()));
         }
-        let acl = acl_of(tree, &mut self.lists, &mut self.ids, acl_id);
+        let id = self.link(node, hash, node.digest(self.options))?;
+        let Tree { index, nodes, .. } = self.tree.as_mut().expect("the root was added");
+        index.insert(hash, id, |id| nodes[id].tag);
+        Ok(())
+    }
+
+    /// Adds a node below the root, but leaves it out of the index.
+    #[inline]
+    fn link(
+        &mut self,
+        node: LoadedNode<'_>,
+        hash: PathHash,
+        digest: u32,
+    ) -> Result<NodeId, LoadError> {
+        let path = node.path;
+        node.check_owner(self.options)?;
+        if path.is_empty() || path == "/" {
+            return Err(LoadError::Twice(path.to_owned()));
+        }
+        let no_parent = || LoadError::NoParent(path.to_owned());
+        let (dir, name) = split(path).ok_or_else(no_parent)?;
+        let tree = self.tree.as_mut().expect("the root was added");
+        let parent = self
+            .parents
+            .find(tree, &mut self.unindexed, dir)?
+            .ok_or_else(no_parent)?;
+        let acl = acl_of(tree, &mut self.lists, &mut self.ids, node.acl_id);
         let position = InsertPosition {
             parent,
             path,
             name,
             hash,
         };
-        tree.attach(position, data, acl, stat);
-        Ok(())
+        let id = tree.link(position, node.data, acl, node.stat);
+        tree.store_digest(id, digest.into());
+        Ok(id)
     }
 
     /// Returns the tree, with quota usage recomputed. The caller must still set its last processed
     /// zxid to the zxid in the snapshot's name.
-    pub fn finish(self) -> Result<Tree, LoadError> {
+    pub fn finish(mut self) -> Result<Tree, LoadError> {
         let mut tree = self.tree.ok_or(LoadError::NoRoot)?;
+        IndexJob::divide(&mut tree, &mut self.unindexed, 1).try_for_each(IndexJob::run)?;
+        tree.count_all_descendants();
         tree.sessions = self.sessions;
         for &acl in self.ids.values() {
             tree.acls.release(acl);
@@ -139,13 +228,14 @@ impl TreeLoader {
         Ok(tree)
     }
 
-    fn add_root(
-        &mut self,
-        path: &str,
-        data: Option<&[u8]>,
-        acl_id: i64,
-        stat: &StatPersisted,
-    ) -> Result<(), LoadError> {
+    fn add_root(&mut self, node: LoadedNode<'_>) -> Result<(), LoadError> {
+        node.check_owner(self.options)?;
+        let LoadedNode {
+            path,
+            data,
+            acl_id,
+            stat,
+        } = node;
         if !path.is_empty() {
             return Err(LoadError::NoParent(path.to_owned()));
         }
@@ -176,6 +266,25 @@ fn acl_of(
 }
 
 impl Tree {
+    /// A parent gets its extension before any descendant does, so one pass from the last suffices.
+    fn count_all_descendants(&mut self) {
+        for ext in (0..self.exts.end()).rev() {
+            let children = &self.exts[ext].children;
+            let id = children
+                .first()
+                .map_or(ROOT, |&child| self.nodes[child].parent);
+            if id == ROOT {
+                continue;
+            }
+            let count = self.exts[ext].descendants + children.len() as u32;
+            self.exts[ext].descendants = count;
+            let parent = self.nodes[id].parent;
+            if parent != ROOT {
+                self.exts[self.nodes[parent].ext].descendants += count;
+            }
+        }
+    }
+
     fn make_root(&mut self, acl: AclId, stat: &StatPersisted) {
         self.before_change(ROOT);
         let before = self.nodes[ROOT].acl;

@@ -438,7 +438,7 @@ impl Tree {
     /// Returns whether `path` is the node's path. Names contain no slash, so matching the suffix
     /// avoids searching for the last one.
     #[inline]
-    fn is_at(&self, id: NodeId, path: &str) -> bool {
+    pub(crate) fn is_at(&self, id: NodeId, path: &str) -> bool {
         let node = &self.nodes[id];
         let rest = path
             .as_bytes()
@@ -576,11 +576,15 @@ impl Tree {
 
     pub(crate) fn add_digest(&mut self, id: NodeId) {
         if self.options.digest_enabled {
-            let digest = self.compute_digest(id);
-            self.payloads
-                .set_digest(self.nodes[id].payload, digest as u32);
-            self.digest = self.digest.wrapping_add(digest);
+            self.store_digest(id, self.compute_digest(id));
         }
+    }
+
+    #[inline]
+    pub(crate) fn store_digest(&mut self, id: NodeId, digest: u64) {
+        self.payloads
+            .set_digest(self.nodes[id].payload, digest as u32);
+        self.digest = self.digest.wrapping_add(digest);
     }
 
     fn subtract_digest(&mut self, id: NodeId) {
@@ -624,6 +628,23 @@ impl Tree {
         acl: AclId,
         stat: &StatPersisted,
     ) -> NodeId {
+        let id = self.link(position, data, acl, stat);
+        let nodes = &self.nodes;
+        self.index.insert(position.hash, id, |id| nodes[id].tag);
+        self.count_descendants(position.parent, 1);
+        self.add_digest(id);
+        id
+    }
+
+    /// Adds a node to its parent. The caller updates the index, the descendant counts and the digest.
+    #[inline]
+    pub(crate) fn link(
+        &mut self,
+        position: InsertPosition<'_>,
+        data: Option<&[u8]>,
+        acl: AclId,
+        stat: &StatPersisted,
+    ) -> NodeId {
         let InsertPosition {
             parent,
             path,
@@ -660,10 +681,7 @@ impl Tree {
         self.track_counter(id);
         self.exts[dir].children.push(id);
         self.after_link(parent, id, pos as usize + 1);
-        let nodes = &self.nodes;
-        self.index.insert(hash, id, |id| nodes[id].tag);
         self.count += 1;
-        self.count_descendants(parent, 1);
         self.data_size += (utf16_len(path) + data.map_or(0, <[u8]>::len)) as i64;
         match self.class(stat.ephemeral_owner) {
             EphemeralType::Void | EphemeralType::Illegal => {}
@@ -674,7 +692,6 @@ impl Tree {
                 self.ephemeral_count += 1;
             }
         }
-        self.add_digest(id);
         id
     }
 

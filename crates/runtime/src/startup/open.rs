@@ -9,6 +9,7 @@ use crate::security::certificates::TlsContexts;
 use crate::settings::storage_options;
 use crate::startup::claim::claim;
 use crate::state::error::StartError;
+use crate::storage::parallel_load::load_trees_in_parallel;
 use crate::storage::snapshots::Snapshotter;
 use crate::storage::{nested_database, purge, reclaim, space};
 use std::sync::Arc;
@@ -68,6 +69,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         files,
         ..
     } = setup;
+    load_trees_in_parallel();
     let extensions = parse_extensions(config);
     // Everything below assumes that no other process writes to the directories.
     let locks = lock(dirs, &**files, config.datadir_autocreate)?;

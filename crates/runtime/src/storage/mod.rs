@@ -2,6 +2,7 @@
 
 pub mod disk;
 pub(crate) mod nested_database;
+pub(crate) mod parallel_load;
 pub mod purge;
 pub(crate) mod reclaim;
 pub(crate) mod scrub;

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use zooid_proto::Reader;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::Txn;
+use zooid_tree::internal::{BatchLoader, SnapshotBatch};
 use zooid_tree::visit::TraversalStep;
 use zooid_tree::walk::NodeRecord;
-use zooid_tree::{Change, ChangeKind, Traversal, Tree, TreeLoader};
+use zooid_tree::{Change, ChangeKind, SnapshotWalk, Traversal, Tree, TreeLoader};
 
 const PATHS: &[&str] = &[
     "/",
@@ -175,6 +176,35 @@ fn created_bytes(txn: &Txn<'_>) -> Option<i32> {
     Some(data.as_deref().map_or(0, |data| data.len() as i32))
 }
 
+fn load_in_batches(walk: &SnapshotWalk, records: &[u8], batch_len: usize) -> Tree {
+    let (mut reader, mut loader) = (Reader::new(records), TreeLoader::new(OPTIONS));
+    let mut batch = SnapshotBatch::default();
+    walk.sessions
+        .iter()
+        .for_each(|&(id, ms)| batch.push_session(id, ms));
+    walk.acls
+        .iter()
+        .for_each(|(id, list)| loader.add_acl(*id, list.to_vec()));
+    let root = NodeRecord::read(&mut reader).unwrap();
+    loader
+        .add_node("", root.data.as_deref(), root.acl_id, &root.stat)
+        .unwrap();
+    let (mut loader, hasher) = BatchLoader::new(loader).unwrap();
+    for count in 1..walk.node_count {
+        let node = NodeRecord::read(&mut reader).unwrap();
+        batch.push_node(&node.path, node.data.as_deref(), node.acl_id, &node.stat);
+        if count % batch_len == 0 || count + 1 == walk.node_count {
+            batch.prepare(&hasher);
+            loader.add(&mut batch).unwrap();
+        }
+    }
+    loader
+        .index_jobs(3)
+        .skip(1)
+        .for_each(|job| job.run().unwrap());
+    loader.finish().unwrap()
+}
+
 proptest! {
     // PROPTEST_CASES=5000 for a long run.
     #![proptest_config(ProptestConfig {
@@ -262,6 +292,9 @@ proptest! {
             }
             // Java recognises only limits nodes without children, and the model may do the same.
             model.assert_equals(&loaded);
+            let mut batched = load_in_batches(&walk, &bytes, second + 1);
+            batched.set_last_processed_zxid(walk.zxid);
+            model.assert_equals(&batched);
         }
         model.assert_equals(&tree);
     }
