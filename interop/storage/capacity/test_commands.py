@@ -1,117 +1,100 @@
-"""Long-running commands wait through a capacity alarm or a block, say why, and then continue."""
+"""Commands that run in a member's container answer for a subtree, refuse the whole tree, and never get the member killed."""
 
+import contextlib
 import subprocess
 from pathlib import Path
 
 import pytest
-from harness.expect import eventually
-from harness.process import Process
+from harness import wire
 from harness.server import ZOOID, Server
+from tools.bench.large_trees.dataset import APP_VALUES, Dataset, Shape
+from tools.bench.large_trees.shapes import SNAPSHOT_ZXID
 
-from .test_memory import SMALL, leak, zooid
+from .cgroup import MemoryLimit, own_cgroup
+from .test_memory import DEFAULTS, MIB
 
-APP = ("--auth", "digest:app:secret")
+NODES = 400_000
+LIMIT_MIB = 176
+"""Room for one tree, but not for two."""
+REFUSAL = "not enough free memory"
+
+
+class Container:
+    def __init__(self, group):
+        self.group = group
+
+    def run(self, *arguments):
+        done = subprocess.run([*self.group.prefix, ZOOID, *arguments], capture_output=True, text=True, timeout=120, check=False)
+        return done.returncode, done.stdout + done.stderr
+
+    def output(self, *arguments):
+        code, text = self.run(*arguments)
+        assert code == 0, text
+        return text
 
 
 @pytest.fixture
-def start(folder):
-    def launch(name, *words):
-        Path(folder, name).mkdir()
-        started.append(Process(f"{folder}/{name}"))
-        started[-1].launch([ZOOID, *words], stdin=subprocess.DEVNULL)
-        return started[-1]
-    started = []
-    yield launch
-    for process in started:
-        process.kill()
+def container():
+    if not (parent := own_cgroup()):
+        pytest.skip("this cgroup cannot limit its children")
+    with contextlib.ExitStack() as stack:
+        group = MemoryLimit(parent, LIMIT_MIB * MIB)
+        stack.callback(group.remove)
+        yield Container(group)
 
 
-@pytest.fixture
-def pair(folder):
-    with Server(f"{folder}/source", admin=True) as source, Server(f"{folder}/target", settings=SMALL) as target:
-        source.client().create("/app")
-        yield source, target
+def large_server(folder, container):
+    server = Server(f"{folder}/server", "z", DEFAULTS)
+    server.prefix = container.group.prefix
+    Dataset.generate(Path(folder, "dataset"), Shape(NODES), seed=1).install(server.data)
+    return server
 
 
-def link(start, source, target, name, *words):
-    return start(name, "link", "run", "--name", name, "--from", f"{source.host}:{source.admin_port}",
-                 "--to", target.connect_string, "--map", f"/app=/{name}", *words)
+@pytest.mark.root
+def test_commands_beside_a_member(folder, container):
+    with large_server(folder, container) as server:
+        files, backup, into = ("--data-dir", server.data), ("--backup", f"{folder}/backup"), ("--server", server.connect_string)
+        first, last = hex(SNAPSHOT_ZXID + 1), APP_VALUES[-1]
+        container.output("backup", *backup, *files)
+        client = server.client()
+        client.delete("/app/config")
+        deletion = container.output("log", "/app/config", "-n", "1", "--oneline", *files).split()[0]
+        assert f"-{last}" in container.output("show", deletion, *files)
+        assert container.output("show", f"/app@{first}", *files) == APP_VALUES[1]
+        assert "numChildren = 4" in container.output("show", "/", "--stat", *files)
+        assert "D\t/app/config" in container.output("diff", "/app", "--at", first, "--name-status", *files)
+        assert "1 nodes below /app" in container.output("du", "/app", "--file", server.data)
+        for repair in (
+            ("undo", deletion, *files),
+            ("restore", "--path", "/app", *backup),
+            ("restore", "--path", "/app", "--at", hex(int(deletion, 16) - 1), *files),
+        ):
+            container.output(*repair, *into)
+            assert client.get("/app/config") == last.encode()
+            client.delete("/app/config")
+
+        for expected, command in (
+            (1, ("log", *files)),
+            (1, ("du", "--file", server.data)),
+            (1, ("diff", "/clickhouse", "--at", first, *files)),
+            (2, ("verify", server.data)),
+            (2, ("backup", "verify", *backup)),
+        ):
+            code, text = container.run(*command)
+            assert code == expected and REFUSAL in text and "another host" in text and "--ignore-free-memory" in text, text
+        assert client.call(wire.EXISTS, wire.buffer("/app") + b"\0").code == 0
 
 
-def says(process, text):
-    eventually(lambda: text in process.log(), lambda: f"it says {text!r}: {process.log_tail()}")
+@pytest.mark.root
+def test_the_page_cache_counts_as_free_and_the_refusal_can_be_overridden(folder, container):
+    data = large_server(folder, container).data
+    fill = f"dd if=/dev/zero of={folder}/cached bs=1M count={LIMIT_MIB} conv=fsync status=none"
+    subprocess.run([*container.group.prefix, *fill.split()], check=True, timeout=120)
+    assert "nodes below /" in container.output("du", "--file", data)
 
-
-def arrives(process, client, path):
-    eventually(lambda: client.exists(path), lambda: f"{path} exists: {process.log_tail()}")
-
-
-def limit(server, *words):
-    code, said = zooid("limit", *words, "-c", server.config)
-    assert code == 0, said
-
-
-@pytest.mark.full
-def test_link_status_names_the_targets_alarm(pair, start):
-    source, target = pair
-    arrives(link(start, source, target, "running"), target.client(), "/running")
-    leak(target.client())
-    source.client().create("/app/during")
-    command = "link", "status", "--to", target.connect_string
-    eventually(lambda: "the target has a capacity alarm" in zooid(*command)[1], "the status names the alarm")
-    assert zooid(*command)[0] == 1
-
-
-def test_an_alarm_ends_no_command(pair, start, folder):
-    source, target = pair
-    client, server = target.client(), ("--server", target.connect_string)
-    running = link(start, source, target, "running")
-    arrives(running, client, "/running")
-    leak(client)
-    source.client().create("/app/during")
-    # The reserve for ephemeral nodes admits only small ones.
-    large = "x" * 5000
-    starting = link(start, source, target, "starting")
-    register = start("register", "register", "/group", "--id", "a", "--data", large, *server)
-    lock = start("lock", "lock", "/lock", "--id", large, *server, "--", "touch", f"{folder}/locked")
-    for process in (running, starting, register, lock):
-        says(process, "QuotaExceeded")
-    assert "authenticate" not in starting.log()
-    assert zooid("cli", "-server", target.connect_string, "deleteall", "/leak")[0] == 0
-    arrives(running, client, "/running/during")
-    arrives(starting, client, "/starting/during")
-    arrives(register, client, "/group/a")
-    eventually(Path(folder, "locked").exists, lock.log_tail)
-
-
-@pytest.mark.full
-def test_a_block_ends_no_command(pair, start, folder):
-    source, target = pair
-    client, server = target.client(), ("--server", target.connect_string, *APP)
-    client.create("/value", b"blue")
-    Path(folder, "password").write_text("secret")
-    Path(folder, "template").write_text('{{ get("/value") }}')
-    running = link(start, source, target, "running", *APP, "--from-user", "app", "--from-password-file", f"{folder}/password")
-    arrives(running, client, "/running")
-    limit(source, "set", "digest:app", "--block", "--force")
-    source.client().create("/app/during")
-    says(running, "blocked")
-    limit(target, "set", "digest:app", "--block", "--force")
-    register = start("register", "register", "/group", "--id", "a", *server)
-    render = start("render", "config", "render", f"{folder}/template", "--output", f"{folder}/rendered", *server)
-    for process in (register, render):
-        says(process, "trying")
-    for side in pair:
-        limit(side, "rm", "digest:app")
-    client = target.client()
-    arrives(running, client, "/running/during")
-    arrives(register, client, "/group/a")
-    eventually(Path(folder, "rendered").exists, render.log_tail)
-
-
-def test_a_link_accepts_the_id_that_it_creates_as_an_administrator(pair, start, folder):
-    source, target = pair
-    secret = subprocess.run([ZOOID, "admin", "add", "link", "--output", "-", "-c", source.config], capture_output=True, check=True).stdout
-    Path(folder, "secret").write_bytes(secret)
-    running = link(start, source, target, "copy", "--from-user", "zooid.admin", "--from-password-file", f"{folder}/secret")
-    arrives(running, target.client(), "/copy")
+    # This tree fits, but only with the reserve.
+    limit = container.group.path / ("memory.max" if container.group.is_v2 else "memory.limit_in_bytes")
+    limit.write_text(str(108 * MIB))
+    code, text = container.run("du", "--file", data)
+    assert code == 1 and REFUSAL in text, text
+    assert "nodes below /" in container.output("du", "--file", data, "--ignore-free-memory")
