@@ -22,6 +22,9 @@ const TEMP_PREFIX: &str = ".zooid-unfinished.";
 /// A temporary file that is unmodified for this long was left by a killed process.
 const MAX_TEMP_FILE_AGE: Duration = Duration::from_secs(24 * 3600);
 
+/// A member's log may share the disk, and its next sync waits for whatever a sync here flushes.
+const SYNC_INTERVAL_BYTES: usize = 2 << 20;
+
 /// Upper bound in bytes on the size of a metadata object.
 const MAX_METADATA_LEN: u64 = 64 << 10;
 
@@ -222,7 +225,7 @@ impl Upload {
 impl Write for Upload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Upload::File(temp_path) => temp_path.file.write(bytes),
+            Upload::File(staged) => staged.write(bytes),
             Upload::Store(upload) => upload.write(bytes),
         }
     }
@@ -237,6 +240,7 @@ impl Write for Upload {
 #[derive(Debug)]
 pub(crate) struct StagedFile {
     file: File,
+    unsynced_bytes: usize,
     temp_path: TempPath,
     path: PathBuf,
 }
@@ -262,9 +266,20 @@ impl StagedFile {
                 .create_new(true)
                 .mode(0o600)
                 .open(&temp_path)?,
+            unsynced_bytes: 0,
             temp_path: TempPath(temp_path),
             path,
         })
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
+            self.file.sync_data()?;
+            self.unsynced_bytes = 0;
+        }
+        let written = self.file.write(bytes)?;
+        self.unsynced_bytes += written;
+        Ok(written)
     }
 
     fn finish(self) -> io::Result<()> {
