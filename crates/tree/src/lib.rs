@@ -30,6 +30,7 @@ pub mod listing;
 pub mod load;
 mod memory;
 mod name_index;
+mod name_sort;
 pub mod owner;
 mod payload;
 pub mod quota;

@@ -4,12 +4,13 @@
 //! larger one gets a sorted index when it is first paged, so all other directories pay nothing.
 
 use crate::arena::NodeId;
-use crate::name_index::{IndexedDirectory, NameIndex};
+use crate::name_index::IndexedDirectory;
+use crate::name_sort::sort_by_name;
 use crate::tree::{NodeRef, Tree, text};
 use std::sync::{Arc, PoisonError};
 use zooid_proto::Writer;
 
-/// The most children that one call of [`Tree::child_page`] returns, and the most that it indexes.
+/// The most children that one call of [`Tree::child_page`] returns.
 pub const MAX_PAGE_CHILDREN: usize = 2048;
 
 /// The listing size at which a directory is reported: 80% of the reply that a Java client accepts
@@ -110,8 +111,8 @@ impl NodeRef<'_> {
 
 impl Tree {
     /// Returns the first children of `path` whose names sort after `after`, or `None` if the node
-    /// does not exist. The work is bounded by [`MAX_PAGE_CHILDREN`], so the first calls for a large
-    /// directory return empty pages.
+    /// does not exist. The work is a small multiple of [`MAX_PAGE_CHILDREN`], so the first calls for
+    /// a large directory return empty pages.
     pub fn child_page(&self, path: &str, after: &str) -> Option<ChildPage<'_>> {
         let parent = self.find(path)?;
         let (children, after) = (self.children_of(parent), after.as_bytes());
@@ -120,22 +121,14 @@ impl Tree {
         if children.len() <= MAX_PAGE_CHILDREN {
             ids = children.to_vec();
             ids.retain(|&id| name_of(id) > after);
-            ids.sort_by_cached_key(|&id| name_of(id));
+            sort_by_name(&mut ids, name_of);
         } else {
             let indexes = self.listings.indexes.lock();
             let mut indexes = indexes.unwrap_or_else(PoisonError::into_inner);
-            let directory = indexes.entry(parent).or_insert_with(|| IndexedDirectory {
-                index: NameIndex::default(),
-                unindexed: children.len(),
-                idle_changes: 0,
-            });
+            let directory = indexes.entry(parent);
+            let directory = directory.or_insert_with(|| IndexedDirectory::new(children.len()));
             directory.idle_changes = 0;
-            let end = directory.unindexed.min(children.len());
-            directory.unindexed = end.saturating_sub(MAX_PAGE_CHILDREN);
-            for &id in &children[directory.unindexed..end] {
-                directory.index.insert(id, name_of);
-            }
-            if directory.unindexed > 0 {
+            if !directory.build(children, name_of) {
                 return Some(ChildPage {
                     children: Vec::new(),
                     has_more: true,
@@ -201,9 +194,9 @@ impl Tree {
         if count <= MAX_PAGE_CHILDREN / 2 || directory.idle_changes > count.max(MIN_IDLE_CHANGES) {
             indexes.remove(&parent);
         } else if is_added {
-            directory.index.insert(child, name_of);
+            directory.index.insert(&[child], name_of);
         } else {
-            directory.index.remove(child, name_of);
+            directory.remove(child, name_of);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Holds the state of paged listings: for each paged directory, its children sorted by name.
 
 use crate::arena::NodeId;
+use crate::name_sort::NameSort;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -22,11 +23,42 @@ pub(crate) struct Listings {
 #[derive(Debug)]
 pub(crate) struct IndexedDirectory {
     pub(crate) index: NameIndex,
-    /// Every child at or above this position is in the index. Transactions preserve that: a new
-    /// child is indexed at once, and a delete only moves the last child to a lower position.
-    pub(crate) unindexed: usize,
+    /// Until the index is complete, this yields the children that it lacks. A new child is indexed
+    /// at once.
+    pub(crate) sort: Option<NameSort>,
     /// Creates and deletes since the last page request.
     pub(crate) idle_changes: usize,
+}
+
+impl IndexedDirectory {
+    pub(crate) fn new(child_count: usize) -> IndexedDirectory {
+        IndexedDirectory {
+            index: NameIndex::default(),
+            sort: Some(NameSort::new(child_count)),
+            idle_changes: 0,
+        }
+    }
+
+    /// Does one step of building the index, and returns whether it is complete.
+    pub(crate) fn build<'t>(
+        &mut self,
+        children: &[NodeId],
+        name_of: impl Fn(NodeId) -> &'t [u8],
+    ) -> bool {
+        if let Some(sort) = &mut self.sort {
+            self.index.insert(&sort.step(children, &name_of), &name_of);
+            self.sort.take_if(|sort| sort.is_finished());
+        }
+        self.sort.is_none()
+    }
+
+    /// Must be called while the child's name can still be read.
+    pub(crate) fn remove<'t>(&mut self, child: NodeId, name_of: impl Fn(NodeId) -> &'t [u8]) {
+        self.index.remove(child, name_of);
+        if let Some(sort) = &mut self.sort {
+            sort.exclude(child);
+        }
+    }
 }
 
 /// Node IDs in name order. The names stay in the tree, and `name_of` must know every indexed ID.
@@ -37,16 +69,34 @@ pub(crate) struct NameIndex {
 }
 
 impl NameIndex {
-    /// Adds a node, unless it is already present.
-    pub(crate) fn insert<'t>(&mut self, id: NodeId, name_of: impl Fn(NodeId) -> &'t [u8]) {
-        let Some((at, found)) = self.search(name_of(id), &name_of) else {
-            return self.chunks.push(vec![id]);
-        };
-        let Err(position) = found else { return };
+    /// Adds the nodes that are not present yet. `ids` must be in name order, without duplicates.
+    /// Nodes that fall between the same two entries share one search.
+    pub(crate) fn insert<'t>(&mut self, mut ids: &[NodeId], name_of: impl Fn(NodeId) -> &'t [u8]) {
+        while let Some((&first, rest)) = ids.split_first() {
+            let count = match self.search(name_of(first), &name_of) {
+                None => {
+                    self.chunks.push(vec![first]);
+                    1
+                }
+                Some((_, Ok(_))) => 1,
+                Some((at, Err(position))) => {
+                    let rest = &rest[..rest.len().min(MAX_CHUNK / 2 - 1)];
+                    let next = self.chunks[at..].iter().flatten().nth(position);
+                    let is_before = |&id: &_| next.is_none_or(|&next| name_of(id) < name_of(next));
+                    let count = 1 + rest.partition_point(is_before);
+                    self.insert_at(at, position, &ids[..count]);
+                    count
+                }
+            };
+            ids = &ids[count..];
+        }
+    }
+
+    fn insert_at(&mut self, at: usize, position: usize, ids: &[NodeId]) {
         let chunk = &mut self.chunks[at];
-        chunk.insert(position, id);
-        if chunk.len() == MAX_CHUNK {
-            let upper = chunk.split_off(MAX_CHUNK / 2);
+        chunk.splice(position..position, ids.iter().copied());
+        if chunk.len() >= MAX_CHUNK {
+            let upper = chunk.split_off(chunk.len() / 2);
             chunk.shrink_to_fit();
             self.chunks.insert(at + 1, upper);
         }

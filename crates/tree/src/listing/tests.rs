@@ -1,7 +1,9 @@
 use super::*;
 use crate::acl::AclId;
 use crate::index::split;
+use crate::name_sort::STEP_CHILDREN;
 use crate::tree::{InsertPosition, TreeOptions};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use zooid_proto::random::mix;
 use zooid_proto::records::StatPersisted;
@@ -56,7 +58,9 @@ fn index_count(tree: &Tree) -> usize {
 #[test]
 fn pages_are_sorted_and_each_indexes_a_bounded_number_of_children() {
     const PAGE: usize = MAX_PAGE_CHILDREN;
-    for (count, requests) in [(0, 1), (PAGE, 1), (PAGE + 1, 3), (3 * PAGE, 5)] {
+    // Two runs take two steps to sort and two to merge. The last step also returns a page.
+    let two_runs = (2 * STEP_CHILDREN, 3 + 2 * STEP_CHILDREN / PAGE);
+    for (count, requests) in [(0, 1), (PAGE, 1), (PAGE + 1, 2), two_runs] {
         let mut names = names(count);
         let mut tree = directory(&names);
         assert_eq!(index_count(&tree), 0);
@@ -70,8 +74,65 @@ fn pages_are_sorted_and_each_indexes_a_bounded_number_of_children() {
 }
 
 #[test]
+fn building_an_index_reads_each_name_a_few_times_in_bounded_steps() {
+    let patterns: [fn(u64) -> String; 4] = [
+        |n| format!("{:x}", mix(n)),
+        |n| format!("log-{n:010}"),
+        |n| format!("_c_{:016x}-lock-{n:010}", mix(n)),
+        // Names that are prefixes of others, and that differ only beyond the head of their keys.
+        |n| format!("{}-0123456789-{n}", mix(n) % 3),
+    ];
+    for pattern in patterns {
+        let mut names = Vec::from_iter((0..50_000).map(pattern));
+        let tree = directory(&names);
+        let children = tree.children_of(tree.find("/d").unwrap());
+        let (reads, mut total) = (Cell::new(0), 0);
+        let name_of = |id| {
+            reads.set(reads.get() + 1);
+            tree.name_of(id)
+        };
+        let (mut directory, mut is_complete) = (IndexedDirectory::new(children.len()), false);
+        while !is_complete {
+            is_complete = directory.build(children, name_of);
+            assert!(reads.get() <= 2 * STEP_CHILDREN, "{reads:?} in one step");
+            total += reads.take();
+        }
+        assert!(total <= 3 * names.len(), "{total} for {}", names[0]);
+        names.sort();
+        let indexed = directory.index.after(b"", name_of).map(name_of);
+        assert!(indexed.eq(names.iter().map(String::as_bytes)));
+    }
+}
+
+#[test]
+fn an_id_that_is_reused_during_the_build_is_listed_under_its_new_name() {
+    let mut live = Vec::from_iter((0..30_000).map(|n| format!("log-{:010}", mix(n) >> 24)));
+    let mut tree = directory(&live);
+    let mut step = 0;
+    while tree.child_page("/d", "").unwrap().children.is_empty() {
+        for _ in 0..1500 {
+            step += 1;
+            let name = live.swap_remove(mix(step) as usize % live.len());
+            delete(&mut tree, &format!("/d/{name}"));
+            // The new names are shorter than the prefix of the old ones, and sort on both sides.
+            let name = format!("{}{step}", ["a", "z"][step as usize % 2]);
+            match step % 3 {
+                0 => create(&mut tree, &format!("/{name}")),
+                1 => {}
+                _ => {
+                    create(&mut tree, &format!("/d/{name}"));
+                    live.push(name);
+                }
+            }
+        }
+    }
+    live.sort();
+    assert_eq!(list(&mut tree, |_| {}), live);
+}
+
+#[test]
 fn a_surviving_child_is_listed_once_despite_concurrent_changes() {
-    let mut live = names(10_000);
+    let mut live = names(20_000);
     let mut tree = directory(&live);
     let mut step = 1_000_000;
     // The first round builds the index, and the second uses the one that transactions maintained.
