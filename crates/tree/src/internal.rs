@@ -19,15 +19,14 @@ pub fn stored_data<'t>(node: &crate::NodeRef<'t>) -> &'t [u8] {
     node.stored_data().unwrap_or_default()
 }
 
-/// Frees the blocks of slots that deleted nodes have left empty.
-pub fn trim_tree(tree: &mut crate::Tree) {
-    tree.nodes.trim();
-    tree.exts.trim();
+/// Frees some blocks of slots that deleted nodes have left empty. Returns whether there may be more.
+pub fn trim_tree(tree: &mut crate::Tree) -> bool {
+    tree.nodes.trim() || tree.exts.trim()
 }
 
-/// Frees the blocks of slots that removed watches have left empty.
-pub fn trim_watches(watches: &mut Watches) {
-    watches.trim();
+/// Like [`trim_tree`], for the slots of removed watches.
+pub fn trim_watches(watches: &mut Watches) -> bool {
+    watches.trim()
 }
 
 pub fn listing_bytes(node: &crate::NodeRef<'_>) -> usize {

@@ -606,9 +606,8 @@ impl Watches {
         }
     }
 
-    pub(crate) fn trim(&mut self) {
-        self.paths.trim();
-        self.watch_lists.trim();
+    pub(crate) fn trim(&mut self) -> bool {
+        self.paths.trim() || self.watch_lists.trim()
     }
 
     /// Removes a path's watches that have no flags left, in one pass.

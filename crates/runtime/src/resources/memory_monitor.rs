@@ -225,8 +225,9 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         let trims = self.is_trim_due && Instant::now() >= self.next_trim;
         if trims {
             let start = Instant::now();
-            trim_tree(&mut server.shared.tree.write());
-            trim_watches(&mut server.shared.watches.lock());
+            // Each call takes the lock again, so requests are served in between.
+            while trim_tree(&mut server.shared.tree.write()) {}
+            while trim_watches(&mut server.shared.watches.lock()) {}
             self.next_trim = start + start.elapsed() * TRIM_BACKOFF_FACTOR;
             self.is_trim_due = false;
         }
