@@ -99,7 +99,7 @@ impl PrepProcessor {
         self.last_zxid
     }
 
-    /// Whether a node from [`Tree::reap_candidates`] is still due at `wall_ms` after the pending
+    /// Whether a node that is due in the tree is still due at `wall_ms` after the pending
     /// changes, which may refresh it, replace it, give it a child or close its subtree.
     pub(crate) fn may_sweep(
         &self,

@@ -1,6 +1,7 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub use crate::load::batch::{BatchHasher, BatchLoader, IndexJob, SnapshotBatch};
+pub use crate::reap::{ReapCursor, ReapStep};
 use crate::{ConnId, WatchUsage, Watches};
 
 /// The name of the node that holds the usage of a quota.

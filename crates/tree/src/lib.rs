@@ -10,6 +10,7 @@
 //! - [`listing`]: children in name order, one page at a time
 //! - [`load`]: building a tree from a snapshot
 //! - [`acl`], [`owner`], [`quota`], [`digest`]: ACLs, node lifetimes, quotas and the tree digest
+//! - `reap`: the search for container and TTL nodes that are due for removal
 //! - `memory`: the estimate of a tree's memory
 //! - [`watch`]: watches and the events that they produce
 
@@ -34,6 +35,7 @@ mod name_sort;
 pub mod owner;
 mod payload;
 pub mod quota;
+mod reap;
 mod slab;
 pub mod tree;
 pub mod visit;

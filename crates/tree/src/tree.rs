@@ -392,18 +392,8 @@ impl Tree {
     /// `max_never_used_ms`. A TTL node is due once its TTL has expired. This scans every container
     /// and TTL node.
     pub fn reap_candidates(&self, now_ms: i64, max_never_used_ms: i64) -> Vec<String> {
-        let containers = self.containers.iter().filter(|&&id| {
-            let node = &self.nodes[id];
-            let idle = now_ms.saturating_sub(node.mtime);
-            node.cversion > 0 || (max_never_used_ms != 0 && idle > max_never_used_ms)
-        });
-        let ttls = self.ttls.iter().filter(|&&id| {
-            let idle = now_ms.saturating_sub(self.nodes[id].mtime);
-            matches!(self.class_of(id), EphemeralType::Ttl(ttl) if ttl != 0 && idle > ttl)
-        });
-        containers
-            .chain(ttls)
-            .filter(|&&id| self.children_of(id).is_empty())
+        (self.containers.iter().chain(&self.ttls))
+            .filter(|&&id| self.is_reapable(id, now_ms, max_never_used_ms))
             .map(|&id| self.path_of(id))
             .collect()
     }

@@ -22,5 +22,6 @@ mod rights;
 mod sessions;
 mod slow;
 mod subtree_acls;
+mod sweep;
 mod workload;
 mod write_window;
