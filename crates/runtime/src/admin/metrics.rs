@@ -10,6 +10,7 @@ use crate::admin::value::{Fields, Value};
 pub use crate::compat::admin_metrics::*;
 use crate::security::visibility::ReadPermissions;
 use crate::state::{MemberState, Server};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_config::{MetricsConfig, MetricsProvider};
@@ -510,45 +511,71 @@ fn quotas(
     leaf: &str,
     value: fn(&QuotaStats) -> i64,
 ) -> BTreeMap<String, i64> {
-    let tree = at.server.shared.tree.read();
+    let tree = &at.server.shared.tree;
     let mut sums = BTreeMap::new();
-    if !tree.has_quotas() {
+    if !tree.read().has_quotas() {
         return sums;
     }
-    leaves(&tree, &mut |path| {
-        let Some(top) = path
-            .strip_prefix(QUOTA)
-            .and_then(|path| path.strip_suffix(leaf))
-        else {
-            return;
-        };
-        let namespace = top.split('/').nth(1).filter(|name| !name.is_empty());
-        let data = tree.get(path).and_then(|node| node.data());
-        if let (Some(namespace), Some(stats)) = (namespace, QuotaStats::of_data(data)) {
+    for (path, stats) in quota_nodes(tree, leaf) {
+        let namespace = path[QUOTA.len()..path.len() - leaf.len()].split('/').nth(1);
+        if let Some(namespace) = namespace.filter(|name| !name.is_empty()) {
             *sums.entry(namespace.to_owned()).or_default() += value(&stats);
         }
-    });
+    }
     sums
 }
 
-/// Visits the paths of the leaf nodes in the quota subtree.
-fn leaves(tree: &Tree, visit: &mut impl FnMut(&str)) {
+/// Returns the leaves of the quota subtree whose paths end with `leaf`. It locks the tree for one node
+/// at a time, so that a write does not wait for all quotas.
+fn quota_nodes(tree: &RwLock<Tree>, leaf: &str) -> impl Iterator<Item = (String, QuotaStats)> {
     let mut paths = vec![QUOTA.to_owned()];
-    while let Some(path) = paths.pop() {
-        let Some(node) = tree.get(&path) else {
-            continue;
-        };
-        if node.child_count() == 0 {
-            visit(&path);
+    std::iter::from_fn(move || {
+        loop {
+            let (path, tree) = (paths.pop()?, tree.read());
+            let Some(node) = tree.get(&path) else {
+                continue;
+            };
+            paths.extend(node.children().map(|name| format!("{path}/{name}")));
+            if node.child_count() == 0
+                && path.ends_with(leaf)
+                && let Some(stats) = QuotaStats::of_data(node.data())
+            {
+                return Some((path, stats));
+            }
         }
-        paths.extend(node.children().map(|name| format!("{path}/{name}")));
-    }
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::collections::HashSet;
+
+    #[test]
+    fn a_write_can_proceed_between_two_quotas() {
+        use zooid_proto::txn::{CreateTxn, Txn, TxnHeader};
+        let tree = RwLock::new(Tree::new(zooid_tree::TreeOptions::default()));
+        let paths = ["/a", "/a/zookeeper_limits", "/b", "/b/zookeeper_limits"];
+        for (zxid, path) in (1..).zip(paths) {
+            let txn = Txn::Create(CreateTxn {
+                path: format!("{QUOTA}{path}").into(),
+                data: Some(b"count=5,bytes=-1"[..].into()),
+                acl: None,
+                ephemeral: false,
+                parent_cversion: -1,
+            });
+            let header = TxnHeader {
+                client_id: 7,
+                cxid: 1,
+                zxid,
+                time_ms: 0,
+                kind: txn.kind(),
+            };
+            tree.write().apply(&header, &txn, &mut ());
+        }
+        let found = quota_nodes(&tree, LIMITS).map(|(_, stats)| (stats.count(), tree.is_locked()));
+        assert_eq!(Vec::from_iter(found), [(5, false); 2]);
+    }
 
     #[test]
     fn names_are_unique_and_grouped_by_type() {
