@@ -36,6 +36,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use zooid_zab::{ConnId, DiskOp, DiskOpId};
 
+/// Lets an in-process session use the protocol's extensions, such as paging.
+pub fn enable_extensions(conn: &mut Conn) {
+    conn.enable_extensions();
+}
+
 /// Whether the history of a tree has never changed a node.
 pub fn is_unused(tree: &zooid_tree::Tree) -> bool {
     crate::first_write::first_write(tree).is_none()

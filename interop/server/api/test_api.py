@@ -130,6 +130,35 @@ def test_children_are_paged(server: Server) -> None:
     client.stop()
 
 
+def test_a_page_of_a_large_directory_does_not_list_all_children(server: Server) -> None:
+    client = kazoo(server)
+    client.create("/large")
+    names = [f"N-{hashlib.sha256(str(number).encode()).hexdigest()[:16]}" for number in range(20_000)]
+    for start in range(0, len(names), 1000):
+        transaction = client.transaction()
+        for name in names[start : start + 1000]:
+            transaction.create(f"/large/{name}")
+        transaction.commit()
+    client.stop()
+    names.sort()
+
+    def page(query: str) -> tuple[list[str], str | None, int]:
+        reply = server.request("GET", f"/v1/children/large?{query}").json
+        return [child["name"] for child in reply["children"]], reply["next"], reply["total"]
+
+    def response_bytes() -> int:
+        return int(server.request("GET", "/commands/monitor").json["response_bytes"])
+
+    before = response_bytes()
+    same(page("limit=100"), (names[:100], names[99], 20_000))
+    listed = response_bytes() - before
+    require(0 < listed < len("".join(names)) / 4, f"the page read {listed} bytes of replies")
+    same(page("limit=2048"), (names[:2048], names[2047], 20_000))
+    same(page(f"limit=10000&after={names[9999]}"), (names[10_000:], None, 20_000))
+    found = [name for name in names if name.startswith(("N-f", "N-F"))]
+    same(page(f"contains=n-F&limit=5&after={found[2]}"), (found[3:8], found[7], len(found)))
+
+
 def test_acls_apply_and_are_audited(server: Server) -> None:
     """An ACL holds for both alike; the audit log names who asked."""
     client = kazoo(server)

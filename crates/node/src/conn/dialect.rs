@@ -23,6 +23,11 @@ pub(super) enum ExtensionReply {
 }
 
 impl Conn {
+    /// Accepts the extensions from a client that does not read the feature flags.
+    pub(crate) fn enable_extensions(&mut self) {
+        self.dialect = Dialect::Extended;
+    }
+
     /// Returns the operation as which a request is dispatched, and its new body if it is a write
     /// extension. `standard` is the request's operation in ZooKeeper's protocol.
     #[inline(never)]

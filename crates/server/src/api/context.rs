@@ -61,6 +61,15 @@ impl RequestContext {
         op: OpCode,
         request: &impl Jute<'a>,
     ) -> Result<Reply, Problem> {
+        self.submit_code(op.code(), request).await
+    }
+
+    /// Like [`RequestContext::submit`], also for an extension, which has no [`OpCode`].
+    pub(crate) async fn submit_code<'a>(
+        &self,
+        op: i32,
+        request: &impl Jute<'a>,
+    ) -> Result<Reply, Problem> {
         self.access.authorize().await?;
         self.api.submit(&self.principal, op, request).await
     }

@@ -36,7 +36,7 @@ use zooid_http::axum::Router;
 use zooid_http::axum::http::StatusCode;
 use zooid_http::axum::middleware::from_fn_with_state;
 use zooid_http::axum::routing::any;
-use zooid_proto::{Jute, OpCode};
+use zooid_proto::Jute;
 pub(crate) use zooid_runtime::security::visibility;
 
 /// The state that all handlers share.
@@ -81,7 +81,7 @@ impl ApiState {
     pub(crate) async fn submit<'a>(
         &self,
         who: &Principal,
-        op: OpCode,
+        op: i32,
         request: &impl Jute<'a>,
     ) -> Result<Reply, Problem> {
         self.sessions.submit(who, op, request).await

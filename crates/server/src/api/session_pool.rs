@@ -17,7 +17,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use zooid_http::axum::http::StatusCode;
 use zooid_node::account::ClientUsage;
-use zooid_node::internal::{RequestSource, client_usage};
+use zooid_node::internal::{RequestSource, client_usage, enable_extensions};
 use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::client::{
     ConnectRequest, ConnectResponse, RemoveWatchesRequest, ReplyHeader, RequestHeader,
@@ -103,7 +103,7 @@ struct Session {
 
 /// A request in a session's queue.
 struct QueuedRequest {
-    op: OpCode,
+    op: i32,
     body: Vec<u8>,
     answer: ReplySender,
 }
@@ -144,7 +144,7 @@ impl SessionPool {
     pub(super) async fn submit<'a>(
         &self,
         who: &Principal,
-        op: OpCode,
+        op: i32,
         request: &impl Jute<'a>,
     ) -> Result<Reply, Problem> {
         let mut body = Vec::new();
@@ -159,7 +159,7 @@ impl SessionPool {
         answer.unwrap_or_else(|_| Err(ErrorCode::ConnectionLoss.into()))
     }
 
-    async fn answer(&self, who: &Principal, op: OpCode, body: &[u8]) -> Result<Reply, Problem> {
+    async fn answer(&self, who: &Principal, op: i32, body: &[u8]) -> Result<Reply, Problem> {
         for _ in 0..MAX_ATTEMPTS {
             let session = self.session(who)?;
             let (reply, answered) = oneshot::channel();
@@ -330,6 +330,7 @@ impl Driver {
             in_flight: HashMap::new(),
             has_session: false,
         };
+        enable_extensions(&mut driver.conn);
         let hello = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
@@ -413,7 +414,7 @@ impl Driver {
                                 Some(queued) => self.submit(queued),
                                 None => {
                                     is_leaving = true;
-                                    self.request(OpCode::CloseSession, &[]);
+                                    self.request(OpCode::CloseSession.code(), &[]);
                                 }
                             }
                         }
@@ -444,9 +445,9 @@ impl Driver {
     }
 
     /// Appends a request and returns its xid.
-    fn request(&mut self, op: OpCode, body: &[u8]) -> i32 {
+    fn request(&mut self, op: i32, body: &[u8]) -> i32 {
         self.last_xid = self.last_xid.checked_add(1).unwrap_or(1);
-        let (xid, op) = (self.last_xid, op.code());
+        let xid = self.last_xid;
         self.push_frame(|to| {
             RequestHeader { xid, op }.write(to);
             to.raw(body);
@@ -470,7 +471,7 @@ impl Driver {
                 };
                 let mut body = Vec::new();
                 request.write(&mut Writer::for_network(&mut body));
-                self.request(OpCode::RemoveWatches, &body);
+                self.request(OpCode::RemoveWatches.code(), &body);
             }
         }
     }
@@ -585,7 +586,7 @@ mod tests {
             // The HTTP client leaves once its request is in the session's connection.
             tokio::select! {
                 biased;
-                _ = sessions.submit(&who, OpCode::WhoAmI, &Empty {}) => panic!("it was answered"),
+                _ = sessions.submit(&who, OpCode::WhoAmI.code(), &Empty {}) => panic!("it was answered"),
                 () = submitted => {}
             }
         }
@@ -642,7 +643,9 @@ mod tests {
         let mut sessions = SessionPool::new(server(&[]));
         sessions.request_timeout = Duration::ZERO;
         let who = user([127, 0, 0, 1], 0);
-        let in_flight = sessions.submit(&who, OpCode::WhoAmI, &Empty {}).await;
+        let in_flight = sessions
+            .submit(&who, OpCode::WhoAmI.code(), &Empty {})
+            .await;
         let code = in_flight.err().unwrap().code();
         assert_eq!(code, Some(ErrorCode::ConnectionLoss));
     }

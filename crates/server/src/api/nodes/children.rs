@@ -1,19 +1,16 @@
 //! `GET /v1/children/..`: lists the children of a node in pages.
 
-use super::unreadable;
 use crate::api::context::RequestContext;
 use crate::api::problem::Problem;
 use crate::api::response::{MAX_LIST_BYTES, json};
-use crate::api::session_pool::Reply;
 use axum::http::StatusCode;
 use axum::response::Response;
-use std::borrow::Cow;
-use std::collections::BinaryHeap;
 use zooid_http::axum;
 use zooid_model::api::json_len;
 use zooid_model::api::nodes::{Child, Children};
-use zooid_proto::client::{ExistsRequest, GetChildrenRequest, StatResponse};
-use zooid_proto::{ErrorCode, OpCode, Reader, Str};
+use zooid_proto::client::{ExistsRequest, StatResponse};
+use zooid_proto::paging::{LIST_PAGE, ListPageRequest, ListPageResponse};
+use zooid_proto::{ErrorCode, OpCode};
 
 /// The default page size.
 const DEFAULT_LIMIT: usize = 100;
@@ -21,7 +18,7 @@ const DEFAULT_LIMIT: usize = 100;
 /// The largest page with `stat=true`, which costs one request per child.
 const MAX_LIMIT_WITH_STAT: usize = 1000;
 
-/// The largest page of names alone. Each page scans all names.
+/// The largest page of names alone.
 const MAX_LIMIT: usize = 10_000;
 
 pub(super) async fn get(context: RequestContext) -> Result<Response, Problem> {
@@ -43,13 +40,9 @@ pub(super) async fn get(context: RequestContext) -> Result<Response, Problem> {
         let why = "limit must be at least 1";
         return Err(Problem::new(StatusCode::BAD_REQUEST, why));
     }
-    let request = GetChildrenRequest {
-        path: Some((&*path).into()),
-        watch: false,
-    };
-    let answer = context.submit(OpCode::GetChildren, &request).await?;
     let (after, contains) = (query.text("after"), query.text("contains"));
-    let page = page(names(&answer)?, after, contains, limit)?;
+    let (after, contains) = (after.unwrap_or_default(), contains.unwrap_or_default());
+    let page = page(&context, &path, after, contains, limit).await?;
     let (mut children, mut bytes) = (Vec::new(), 0);
     let mut next = page.names.last().filter(|_| page.has_more);
     for (at, name) in page.names.iter().enumerate() {
@@ -87,87 +80,54 @@ pub(super) async fn get(context: RequestContext) -> Result<Response, Problem> {
     Ok(json(StatusCode::OK, &body))
 }
 
-/// A child name, borrowed from the answer.
-type Name<'a> = Cow<'a, str>;
-
-/// The names in an answer to `getChildren`, decoded one at a time.
-pub(super) fn names(
-    answer: &Reply,
-) -> Result<impl ExactSizeIterator<Item = Result<Name<'_>, Problem>>, Problem> {
-    let mut from = Reader::new(answer.bytes());
-    let count = from.count().map_err(unreadable)?.unwrap_or(0);
-    Ok((0..count).map(move |_| from.str().map(Str::unwrap_or_default).map_err(unreadable)))
-}
-
 /// A page of names, sorted.
-struct Page<'a> {
-    names: Vec<Name<'a>>,
+#[derive(Default)]
+struct Page {
+    names: Vec<String>,
     /// Whether another page follows.
     has_more: bool,
     /// The number of matching names on all pages.
     total: usize,
 }
 
-/// The first names after `after` that contain a text, ignoring case.
-fn page<'a>(
-    all: impl Iterator<Item = Result<Name<'a>, Problem>>,
-    after: Option<&str>,
-    contains: Option<&str>,
+/// The first names after `after` that contain a text, ignoring case. The page ends after `limit` names,
+/// or once they reach [`MAX_LIST_BYTES`].
+async fn page(
+    context: &RequestContext,
+    path: &str,
+    after: &str,
+    contains: &str,
     limit: usize,
-) -> Result<Page<'a>, Problem> {
-    let wanted = contains.unwrap_or_default().to_lowercase();
-    let (mut first, mut has_more, mut total) = (BinaryHeap::new(), false, 0);
-    for name in all {
-        let name = name?;
-        if !wanted.is_empty() && !name.to_lowercase().contains(&wanted) {
-            continue;
-        }
-        total += 1;
-        if after.is_some_and(|after| *name <= *after) {
-            continue;
-        }
-        if first.len() < limit {
-            first.push(name);
-            continue;
-        }
-        has_more = true;
-        if let Some(mut last) = first.peek_mut().filter(|last| name < **last) {
-            *last = name;
-        }
-    }
-    Ok(Page {
-        names: first.into_sorted_vec(),
-        has_more,
-        total,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pages_joined_are_all_names_in_order() {
-        let names: Vec<String> = (0..95).map(|i| format!("n{:03}", i * 37 % 95)).collect();
-        for limit in [1, 7, 95, 96] {
-            let (mut joined, mut after) = (Vec::new(), None::<Name<'_>>);
-            loop {
-                let all = names.iter().map(|name| Ok(name.into()));
-                let page = page(all, after.as_deref(), None, limit).unwrap();
-                assert_eq!(page.total, 95);
-                after = page.names.last().cloned().filter(|_| page.has_more);
-                joined.extend(page.names);
-                if after.is_none() {
-                    break;
-                }
+) -> Result<Page, Problem> {
+    let wanted = contains.to_lowercase();
+    // A search reads all names, because it reports the number of matches.
+    let is_search = !wanted.is_empty();
+    let mut cursor = Some(if is_search { "" } else { after }.to_owned());
+    let (mut page, mut bytes) = (Page::default(), 0);
+    while let Some(from) = cursor {
+        let request = ListPageRequest {
+            path: Some(path.into()),
+            after: Some(from.into()),
+            max_czxid: i64::MAX,
+        };
+        let answer = context.submit_code(LIST_PAGE, &request).await?;
+        let reply: ListPageResponse<'_> = answer.read()?;
+        let names = reply.children.into_iter().flatten().flatten();
+        for name in names.filter(|name| !is_search || name.to_lowercase().contains(&wanted)) {
+            page.total += 1;
+            if *name <= *after {
+                continue;
             }
-            let mut sorted: Vec<&str> = names.iter().map(|name| &**name).collect();
-            sorted.sort_unstable();
-            assert_eq!(joined, sorted, "{limit}");
+            page.has_more = page.names.len() == limit || bytes >= MAX_LIST_BYTES;
+            if !page.has_more {
+                bytes += name.len();
+                page.names.push(name.into_owned());
+            }
         }
-        let all = ["Lock-1", "x", "lock-2"].map(|name| Ok(name.into()));
-        let found = page(all.into_iter(), None, Some("LOCK"), 9).unwrap();
-        assert_eq!(found.names, ["Lock-1", "lock-2"]);
-        assert_eq!(found.total, 2);
+        if !is_search {
+            page.total = reply.stat.num_children as usize;
+        }
+        cursor = (reply.next.map(String::from)).filter(|_| is_search || !page.has_more);
     }
+    Ok(page)
 }

@@ -2,15 +2,17 @@
 
 use super::conditions::{NodeEtag, Preconditions};
 use super::create::{NewNode, explain, is_sequential};
-use super::{acl, bad, body, children};
+use super::{acl, bad, body, unreadable};
 use crate::api::context::{RequestContext, check};
 use crate::api::problem::Problem;
 use crate::api::response::json;
+use crate::api::session_pool::Reply;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, LOCATION};
 use axum::response::Response;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use std::borrow::Cow;
 use zooid_http::axum;
 use zooid_model::api::nodes::{DeletedNodes, WrittenNode};
 use zooid_proto::client::{
@@ -18,7 +20,7 @@ use zooid_proto::client::{
     StatResponse,
 };
 use zooid_proto::records::Stat;
-use zooid_proto::{ErrorCode, OpCode};
+use zooid_proto::{ErrorCode, OpCode, Reader, Str};
 
 /// The default `limit` of a recursive `DELETE`.
 const DEFAULT_DELETE_LIMIT: usize = 1000;
@@ -157,7 +159,7 @@ async fn subtree(
             Err(problem) if problem.code() == Some(ErrorCode::NoNode) && parent != path => continue,
             answer => answer?,
         };
-        let names = children::names(&answer)?;
+        let names = names(&answer)?;
         if all.len() + names.len() > limit {
             let why = format!(
                 "there are more than {limit} nodes, and nothing was deleted: limit=N allows up to {MAX_DELETE_LIMIT}"
@@ -178,4 +180,13 @@ async fn subtree(
         }
     }
     Ok(all)
+}
+
+/// The names in an answer to `getChildren`, decoded one at a time.
+fn names(
+    answer: &Reply,
+) -> Result<impl ExactSizeIterator<Item = Result<Cow<'_, str>, Problem>>, Problem> {
+    let mut from = Reader::new(answer.bytes());
+    let count = from.count().map_err(unreadable)?.unwrap_or(0);
+    Ok((0..count).map(move |_| from.str().map(Str::unwrap_or_default).map_err(unreadable)))
 }
