@@ -43,6 +43,9 @@ use zooid_zab::{DiskOp, DiskOpId};
 /// The number of snapshot nodes copied under one read lock of the tree.
 const NODES_PER_LOCK: usize = 256;
 
+/// How much of a snapshot that the server waits for is written between two evictions from the page cache.
+const EVICTION_INTERVAL_BYTES: u64 = 2 << 20;
+
 /// How snapshots are written.
 #[derive(Debug, Clone, Copy)]
 pub struct SnapshotFormat {
@@ -649,7 +652,14 @@ pub fn write_snapshot(
 ) -> Result<ZxidFile, StoreError> {
     let mut task =
         SnapshotTask::begin(shared, files.clone(), &dirs.snap_dir(), format.compression)?;
-    while task.step(shared, NODES_PER_LOCK)? {}
+    let mut evicted_bytes = 0;
+    while task.step(shared, NODES_PER_LOCK)? {
+        // An eviction also starts the writeback, so the disk works while the next nodes are encoded.
+        if task.node_bytes() >= evicted_bytes + EVICTION_INTERVAL_BYTES {
+            evicted_bytes = task.node_bytes();
+            files.evict(task.temp_path(), evicted_bytes);
+        }
+    }
     task.finish(shared, format.last_zxid_section)
 }
 

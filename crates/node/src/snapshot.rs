@@ -80,6 +80,10 @@ impl SnapshotTask {
         self.writer.temp_path()
     }
 
+    pub(crate) fn node_bytes(&self) -> u64 {
+        self.node_bytes
+    }
+
     /// The total number of nodes.
     pub fn node_count(&self) -> usize {
         self.walk.node_count
