@@ -2,6 +2,13 @@
 
 pub mod connect_reason;
 
+/// Skips the buffered items of a snapshot, and returns whether it has ended.
+pub fn skip_snapshot_items(
+    decoder: &mut crate::quorum::SnapshotDecoder,
+) -> Result<bool, crate::quorum::SnapshotStreamError> {
+    decoder.skip_items()
+}
+
 pub fn is_loopback(host: &str) -> bool {
     crate::address::is_loopback(host)
 }

@@ -1,7 +1,8 @@
 //! Finds the end of a snapshot in the byte stream from the leader, which does not announce its
 //! length.
 
-use zooid_proto::quorum::{Limits, SnapshotDecoder, SnapshotItem, SnapshotStreamError};
+use zooid_proto::internal::skip_snapshot_items;
+use zooid_proto::quorum::{Limits, SnapshotDecoder, SnapshotStreamError};
 
 /// A snapshot that is still arriving.
 #[derive(Debug)]
@@ -46,13 +47,7 @@ impl SnapshotReceiver {
 
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<SnapshotChunk, SnapshotStreamError> {
         self.decoder.push(bytes);
-        let mut complete = false;
-        while let Some(item) = self.decoder.next_item()? {
-            if item == SnapshotItem::End {
-                complete = true;
-                break;
-            }
-        }
+        let complete = skip_snapshot_items(&mut self.decoder)?;
         let rest = complete.then(|| self.decoder.take_rest());
         let taken = bytes.len() - rest.as_ref().map_or(0, Vec::len);
         self.total += taken as u64;

@@ -111,7 +111,7 @@ impl SnapshotDecoder {
     pub fn next_item(&mut self) -> Result<Option<SnapshotItem<'_>>, SnapshotStreamError> {
         // Scan first and decode second, because a decoded item borrows the buffer until it is
         // dropped.
-        if !self.is_complete()? {
+        if self.complete_item()?.is_none() {
             return Ok(None);
         }
         let from = &mut Reader::new(&self.bytes[self.begin..]);
@@ -147,6 +147,21 @@ impl SnapshotDecoder {
         Ok(Some(item))
     }
 
+    /// Skips the buffered items, and returns whether the snapshot has ended. It reports the same errors
+    /// as [`SnapshotDecoder::next_item`], but decodes no node.
+    pub(crate) fn skip_items(&mut self) -> Result<bool, SnapshotStreamError> {
+        while let Some(len) = self.complete_item()? {
+            // A complete node is invalid only if its path is null.
+            let has_path = self.bytes[self.begin] != 0xFF;
+            if self.part == SnapshotSection::Nodes && has_path {
+                self.begin += len;
+            } else if self.next_item()? == Some(SnapshotItem::End) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Removes and returns the bytes after the end of the snapshot.
     pub fn take_rest(&mut self) -> Vec<u8> {
         self.bytes.split_off(self.begin)
@@ -157,13 +172,13 @@ impl SnapshotDecoder {
         self.bytes.len() - self.begin
     }
 
-    /// Returns whether a complete item is buffered. Consumes counts and the end marker on the way.
-    fn is_complete(&mut self) -> Result<bool, SnapshotStreamError> {
+    /// Returns the length of the next item, if it is complete. Consumes counts and the end marker on the way.
+    fn complete_item(&mut self) -> Result<Option<usize>, SnapshotStreamError> {
         loop {
             if self.bytes.len() - self.begin < self.needed_bytes
                 || self.part == SnapshotSection::Done
             {
-                return Ok(false);
+                return Ok(None);
             }
             let scan = &mut ItemScanner {
                 bytes: &self.bytes[self.begin..],
@@ -185,11 +200,11 @@ impl SnapshotDecoder {
             match scanned {
                 Ok(true) => {
                     self.needed_bytes = 0;
-                    return Ok(true);
+                    return Ok(Some(at));
                 }
                 Err(ScanStopReason::Incomplete(wanted)) => {
                     self.needed_bytes = wanted;
-                    return Ok(false);
+                    return Ok(None);
                 }
                 Err(ScanStopReason::Broken(error)) => return Err(error.into()),
                 Ok(false) => {}
