@@ -1,11 +1,14 @@
 //! Runs the steps of a large tree's loader on every core.
 //!
-//! The caller reads the snapshot. Each worker takes the next batch, prepares it, and waits for its turn to add it.
+//! The caller reads the snapshot, and workers prepare its batches. The worker that finds the loader free adds
+//! every batch whose turn has come, so that this sequential step never waits for a thread to wake up.
 
-use crate::resources::memory_limit::MEMORY_RELEASE;
-use parking_lot::{Condvar, Mutex};
+use crate::resources::memory_limit::{MEMORY_RELEASE, at_most};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use zooid_node::internal::{BatchExecutor, set_batch_executor};
 use zooid_tree::internal::{BatchHasher, BatchLoader, SnapshotBatch};
@@ -15,8 +18,8 @@ use zooid_tree::{LoadError, Tree};
 const MAX_WORKERS: usize = 4;
 const MAX_INDEX_THREADS: usize = 32;
 
-/// The batches that wait for a worker.
-const QUEUED_BATCHES: usize = 8;
+/// Enough batches to bridge a time slice in which one of the threads has no CPU.
+const MAX_BYTES_IN_FLIGHT: usize = 6 << 20;
 
 /// Makes this process load large trees on several threads.
 pub fn load_trees_in_parallel() {
@@ -26,13 +29,18 @@ pub fn load_trees_in_parallel() {
     });
 }
 
+/// An emptied batch, the error that ended the load, or a worker's panic.
+type BatchResult = thread::Result<Result<SnapshotBatch, LoadError>>;
+
 struct ParallelLoader {
     shared: Arc<Shared>,
     /// `None` once the workers are told to end.
-    full: Option<SyncSender<(u64, SnapshotBatch)>>,
-    /// Each batch comes back empty, or as the error that ended the load.
-    results: Receiver<Result<SnapshotBatch, LoadError>>,
+    queue: Option<Sender<(u64, SnapshotBatch)>>,
+    /// Has one result per batch, in order.
+    results: Receiver<BatchResult>,
     submitted: u64,
+    /// The size of each batch that has not returned.
+    in_flight: VecDeque<usize>,
     workers: Vec<JoinHandle<()>>,
     cores: usize,
 }
@@ -40,55 +48,69 @@ struct ParallelLoader {
 struct Shared {
     hasher: BatchHasher,
     progress: Mutex<Progress>,
-    turn_changed: Condvar,
+    results: Sender<BatchResult>,
 }
 
 struct Progress {
-    loader: Result<BatchLoader, LoadError>,
+    /// `None` while a worker adds batches.
+    loader: Option<BatchLoader>,
+    prepared: BTreeMap<u64, SnapshotBatch>,
     /// The number of the batch that is added next.
     turn: u64,
 }
 
 impl Shared {
-    fn add(&self, number: u64, mut batch: SnapshotBatch) -> Result<SnapshotBatch, LoadError> {
+    fn process(&self, number: u64, mut batch: SnapshotBatch) {
         batch.prepare(&self.hasher);
         let mut progress = self.progress.lock();
-        self.turn_changed
-            .wait_while(&mut progress, |progress| progress.turn != number);
-        progress.turn += 1;
-        self.turn_changed.notify_all();
-        let loader = progress.loader.as_mut().map_err(|error| error.clone())?;
-        let added = loader.add(&mut batch).map(|()| batch);
-        added.inspect_err(|error| progress.loader = Err(error.clone()))
+        progress.prepared.insert(number, batch);
+        // The worker that has the loader looks for this batch before it returns the loader.
+        let Some(mut loader) = progress.loader.take() else {
+            return;
+        };
+        while let Some(mut batch) = progress.next_batch() {
+            MutexGuard::unlocked(&mut progress, || {
+                let added = loader.add(&mut batch).map(|()| batch);
+                let _ = self.results.send(Ok(added));
+            });
+        }
+        progress.loader = Some(loader);
     }
 
-    fn work(
-        &self,
-        full: &Mutex<Receiver<(u64, SnapshotBatch)>>,
-        results: &Sender<Result<SnapshotBatch, LoadError>>,
-    ) {
-        let next = || full.lock().recv();
+    fn work(&self, queue: &Mutex<Receiver<(u64, SnapshotBatch)>>) {
+        let next = || queue.lock().recv();
         while let Ok((number, batch)) = next() {
-            let _ = results.send(self.add(number, batch));
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.process(number, batch))) {
+                let _ = self.results.send(Err(panic));
+            }
         }
+    }
+}
+
+impl Progress {
+    fn next_batch(&mut self) -> Option<SnapshotBatch> {
+        let batch = self.prepared.remove(&self.turn)?;
+        self.turn += 1;
+        Some(batch)
     }
 }
 
 impl ParallelLoader {
     fn start(loader: BatchLoader, hasher: BatchHasher, cores: usize) -> ParallelLoader {
+        let ((queue, queued), (done, results)) = (channel(), channel());
         let shared = Arc::new(Shared {
             hasher,
             progress: Mutex::new(Progress {
-                loader: Ok(loader),
+                loader: Some(loader),
+                prepared: BTreeMap::new(),
                 turn: 0,
             }),
-            turn_changed: Condvar::new(),
+            results: done,
         });
-        let ((full, queue), (done, results)) = (sync_channel(QUEUED_BATCHES), channel());
-        let queue = Arc::new(Mutex::new(queue));
+        let queued = Arc::new(Mutex::new(queued));
         let spawn = |_| {
-            let (shared, queue, done) = (shared.clone(), queue.clone(), done.clone());
-            builder().spawn(move || shared.work(&queue, &done)).ok()
+            let (shared, queued) = (shared.clone(), queued.clone());
+            builder().spawn(move || shared.work(&queued)).ok()
         };
         let count = if cores == 1 {
             0
@@ -98,17 +120,26 @@ impl ParallelLoader {
         ParallelLoader {
             workers: (0..count).filter_map(spawn).collect(),
             shared,
-            full: Some(full),
+            queue: Some(queue),
             results,
             submitted: 0,
+            in_flight: VecDeque::new(),
             cores,
         }
     }
 
-    /// Returns the panic of a worker.
-    fn join(&mut self) -> thread::Result<()> {
-        self.full = None;
-        self.workers.drain(..).try_for_each(JoinHandle::join)
+    fn wait_for_batch(&mut self) -> Result<SnapshotBatch, LoadError> {
+        self.in_flight.pop_front();
+        let result = self.results.recv().expect("the shared state has a sender");
+        result.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    fn join(&mut self) {
+        self.queue = None;
+        // A worker has already sent its panic.
+        self.workers
+            .drain(..)
+            .for_each(|worker| drop(worker.join()));
     }
 }
 
@@ -116,35 +147,37 @@ impl BatchExecutor for ParallelLoader {
     fn add(&mut self, batch: SnapshotBatch) -> Result<SnapshotBatch, LoadError> {
         let number = self.submitted;
         self.submitted += 1;
-        let Some(full) = self.full.as_ref().filter(|_| !self.workers.is_empty()) else {
-            return self.shared.add(number, batch);
+        self.in_flight.push_back(batch.bytes());
+        let Some(queue) = self.queue.as_ref().filter(|_| !self.workers.is_empty()) else {
+            self.shared.process(number, batch);
+            return self.wait_for_batch();
         };
-        full.send((number, batch))
+        queue
+            .send((number, batch))
             .expect("a worker ends only with the queue");
-        self.results
-            .try_recv()
-            .unwrap_or_else(|_| Ok(SnapshotBatch::default()))
+        let mut empty = SnapshotBatch::default();
+        while self.in_flight.iter().sum::<usize>() > at_most(MAX_BYTES_IN_FLIGHT, 64) {
+            empty = self.wait_for_batch()?;
+        }
+        Ok(empty)
     }
 
     fn finish(mut self: Box<Self>) -> Result<Tree, LoadError> {
-        self.join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let mut loader = std::mem::replace(
-            &mut self.shared.progress.lock().loader,
-            Err(LoadError::NoRoot),
-        )?;
+        while !self.in_flight.is_empty() {
+            self.wait_for_batch()?;
+        }
+        self.join();
+        let loader = self.shared.progress.lock().loader.take();
+        let mut loader = loader.expect("the workers have ended");
         thread::scope(|scope| {
             let jobs = loader.index_jobs(self.cores.min(MAX_INDEX_THREADS));
             // `BatchLoader::finish` does the work of a thread that cannot be started.
             let threads = jobs.filter_map(|job| builder().spawn_scoped(scope, || job.run()).ok());
             let threads: Vec<_> = threads.collect();
             let mut results = threads.into_iter().map(|thread| thread.join());
-            results.try_for_each(|result| {
-                result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-            })
+            results.try_for_each(|result| result.unwrap_or_else(|panic| resume_unwind(panic)))
         })?;
         let tree = loader.finish();
-        drop(self);
         // No other thread could reuse the loader's temporary memory.
         if let Some(release) = MEMORY_RELEASE.get() {
             release();
@@ -156,7 +189,7 @@ impl BatchExecutor for ParallelLoader {
 /// An abandoned tree is freed before the next attempt begins.
 impl Drop for ParallelLoader {
     fn drop(&mut self) {
-        let _ = self.join();
+        self.join();
     }
 }
 

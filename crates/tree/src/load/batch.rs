@@ -74,8 +74,13 @@ impl SnapshotBatch {
             acl_id,
             stat: *stat,
         });
+        self.bytes() >= BATCH_BYTES
+    }
+
+    /// Returns the size of the nodes.
+    #[inline]
+    pub fn bytes(&self) -> usize {
         self.paths.len() + self.data.len() + self.nodes.len() * size_of::<BatchNode>()
-            >= BATCH_BYTES
     }
 
     /// Computes the hashes and digests of the nodes.
@@ -136,6 +141,7 @@ impl BatchLoader {
         }
         batch.paths.clear();
         batch.data.clear();
+        batch.data.shrink_to(2 * BATCH_BYTES);
         batch.nodes.clear();
         Ok(())
     }
