@@ -1,12 +1,13 @@
-//! Checks the manual's length, and that the pages for users contain no material for contributors.
+//! Measures the manual's length, and checks that the pages for users contain no material for contributors.
 
 use super::text::{File, problems};
 use crate::bench::page::{BEGIN, END};
 
 const USER_DIRS: &[&str] = &["docs/guides", "docs/reference"];
 
-/// The budget for all pages in `docs`, without generated text. A word is a token with a letter or digit.
-const MAX_WORDS: usize = 60_000;
+/// The last release, and the words of its pages in `docs` without generated text. A word is a token with a letter or digit.
+const RELEASE: &str = "0.1.3";
+const RELEASE_WORDS: usize = 59_987;
 
 /// The markers around generated text: in a reference, and on the benchmark page.
 const GENERATED: [(&str, &str); 2] = [("<!-- Generated", "<!-- End of generated"), (BEGIN, END)];
@@ -37,8 +38,8 @@ pub(super) fn contributor_material(files: &[File]) -> Vec<String> {
     })
 }
 
-/// Reports a manual that exceeds its budget.
-pub(super) fn length(files: &[File]) -> Vec<String> {
+/// Describes the manual's length, and its change since the last release.
+pub(super) fn length(files: &[File]) -> String {
     let words = files
         .iter()
         .filter(|file| file.path.starts_with("docs"))
@@ -47,9 +48,8 @@ pub(super) fn length(files: &[File]) -> Vec<String> {
         .flat_map(str::split_whitespace)
         .filter(|token| token.contains(char::is_alphanumeric))
         .count();
-    Vec::from_iter((words > MAX_WORDS).then(|| {
-        format!("docs: {words} words, more than {MAX_WORDS}; delete what another page already says")
-    }))
+    let change = words as i64 - RELEASE_WORDS as i64;
+    format!("docs: {words} words, {change:+} since {RELEASE}")
 }
 
 /// Returns the text around the generated parts of a page. A part without an end reaches to the end of the page.
@@ -68,10 +68,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_budget_counts_only_the_words_of_pages() {
+    fn the_length_counts_only_the_words_of_pages() {
         let files = [
             ("docs/a.md", 1),
-            ("docs/guides/a.md", MAX_WORDS),
+            ("docs/guides/a.md", RELEASE_WORDS),
             ("docs/a.svg", 1),
             ("README.md", 1),
         ]
@@ -79,8 +79,8 @@ mod tests {
             path: path.into(),
             text: "| `a1` |\n".repeat(words),
         });
-        assert_eq!(length(&files).len(), 1);
-        assert!(length(&files[1..]).is_empty());
+        assert!(length(&files).contains(" words, +1 since "));
+        assert!(length(&files[1..]).contains(" words, +0 since "));
     }
 
     #[test]

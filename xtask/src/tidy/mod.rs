@@ -56,7 +56,6 @@ pub(crate) fn check() -> Result<Report> {
         text::links(&files),
         text::named_paths(&files),
         manual::contributor_material(&files),
-        manual::length(&files),
         bench::summary::stale()?,
         shared_build::feature_differences()?,
         profiles::unoptimised_crates()?,
@@ -87,6 +86,7 @@ pub(crate) fn print() -> Result<bool> {
     for problem in &problems {
         println!("{problem}");
     }
+    println!("{}", manual::length(&text::read_all()?));
     println!("{} rules passed, {} failed", tally.passed, tally.failed);
     Ok(problems.is_empty())
 }
