@@ -18,6 +18,7 @@ const CLI_SHARED: &[&str] = &[
     "executor",
     "help",
     "logging",
+    "memory_args",
     "output",
     "peers",
     "progress",
