@@ -98,3 +98,14 @@ def test_the_page_cache_counts_as_free_and_the_refusal_can_be_overridden(folder,
     code, text = container.run("du", "--file", data)
     assert code == 1 and REFUSAL in text, text
     assert "nodes below /" in container.output("du", "--file", data, "--ignore-free-memory")
+
+
+@pytest.mark.root
+def test_one_tree_after_another_needs_memory_for_one(folder, container):
+    backup = ("--backup", f"{folder}/backup")
+    with large_server(folder, container) as server:
+        for _ in range(3):
+            server.client().set("/app", b"changed")
+            take_snapshot(server)
+            container.output("backup", *backup, "--data-dir", server.data)
+    container.output("backup", "verify", *backup)

@@ -24,6 +24,8 @@ const MAX_BYTES_IN_FLIGHT: usize = 6 << 20;
 /// Makes this process load large trees on several threads.
 pub fn load_trees_in_parallel() {
     set_batch_executor(|loader, hasher| {
+        // The workers cannot reuse the memory of a tree that other threads have built.
+        release_freed_memory();
         let cores = thread::available_parallelism().map_or(1, usize::from);
         Box::new(ParallelLoader::start(loader, hasher, cores))
     });
@@ -179,9 +181,7 @@ impl BatchExecutor for ParallelLoader {
         })?;
         let tree = loader.finish();
         // No other thread could reuse the loader's temporary memory.
-        if let Some(release) = MEMORY_RELEASE.get() {
-            release();
-        }
+        release_freed_memory();
         tree
     }
 }
@@ -190,6 +190,12 @@ impl BatchExecutor for ParallelLoader {
 impl Drop for ParallelLoader {
     fn drop(&mut self) {
         self.join();
+    }
+}
+
+fn release_freed_memory() {
+    if let Some(release) = MEMORY_RELEASE.get() {
+        release();
     }
 }
 
