@@ -9,7 +9,7 @@ pub use crate::compat::recover::*;
 use crate::continuity::{Continuity, last_change, operations};
 use crate::shared::DigestLog;
 use loader::SnapshotLoader;
-use selection::Selection;
+use selection::{Kept, Selection};
 use std::collections::VecDeque;
 use std::mem;
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ pub struct Recovery<'p> {
     is_too_large: bool,
     /// `None` selects the whole tree.
     selection: Option<Selection>,
-    /// Whether a node was left out. Digests cover the whole tree, so they are then ignored.
+    /// Whether a node or its data was left out. Digests cover the whole tree, so they are then ignored.
     is_partial: bool,
     tail: CommittedLogTail,
     pub(crate) continuity: Continuity,
@@ -327,10 +327,12 @@ impl<'p> Recovery<'p> {
         // An unselected node is created and then removed, because its creation changes its parent's stat.
         for path in operations(&entry.txn).iter().filter_map(created_path) {
             let Some(node) = tree.get(path) else { continue };
-            if !selection.keeps(path, node.stat().ephemeral_owner != 0) {
-                zooid_tree::internal::forget(tree, path);
-                (self.is_partial, self.digests) = (true, DigestChecker::default());
+            match selection.keeps(path, node.stat().ephemeral_owner != 0) {
+                Kept::Whole => continue,
+                Kept::WithoutData => zooid_tree::internal::forget_data(tree, path),
+                Kept::Nothing => zooid_tree::internal::forget(tree, path),
             }
+            (self.is_partial, self.digests) = (true, DigestChecker::default());
         }
     }
 
@@ -390,17 +392,23 @@ impl SnapshotSink for Recovery<'_> {
         self.fits(self.nodes, self.bytes)?;
         let newest = &mut self.continuity.newest_in_snapshot;
         *newest = last_change(node).max(*newest);
-        if let Some(selection) = &mut self.selection
-            && self.bytes as u64 + self.nodes * Tree::leaf_bytes(0, 0)
-                > selection.max_whole_tree_bytes
-            && !selection.keeps(&node.path, is_ephemeral(&node.stat, self.options))
-        {
-            self.is_partial = true;
-            return Ok(());
-        }
-        self.loader()
-            .add_node(node)
-            .map_err(|error: LoadError| error.to_string())
+        let whole_tree_bytes = self.bytes as u64 + self.nodes * Tree::leaf_bytes(0, 0);
+        let kept = match &mut self.selection {
+            Some(selection) if whole_tree_bytes > selection.max_whole_tree_bytes => {
+                selection.keeps(&node.path, is_ephemeral(&node.stat, self.options))
+            }
+            _ => Kept::Whole,
+        };
+        self.is_partial |= kept != Kept::Whole;
+        let added = match kept {
+            Kept::Whole => self.loader().add_node(node),
+            Kept::WithoutData => self.loader().add_node(&SnapshotNode {
+                data: None,
+                ..node.clone()
+            }),
+            Kept::Nothing => Ok(()),
+        };
+        added.map_err(|error: LoadError| error.to_string())
     }
 }
 

@@ -51,3 +51,10 @@ pub fn prefetch_multi<'p>(
 pub fn forget(tree: &mut crate::Tree, path: &str) {
     tree.forget(path);
 }
+
+/// Like [`forget`], for a node's data only. The tree's digest and size are then meaningless.
+pub fn forget_data(tree: &mut crate::Tree, path: &str) {
+    if let Some(id) = tree.find(path) {
+        tree.put_data(id, None);
+    }
+}

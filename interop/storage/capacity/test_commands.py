@@ -64,6 +64,7 @@ def test_commands_beside_a_member(folder, container):
         assert "numChildren = 4" in container.output("show", "/", "--stat", *files)
         assert "D\t/app/config" in container.output("diff", "/app", "--at", first, "--name-status", *files)
         assert "1 nodes below /app" in container.output("du", "/app", "--file", server.data)
+        container.output("restore", "--path", "/zookeeper/quota", "--dry-run", *files, *into)
         for repair in (
             ("undo", deletion, *files),
             ("restore", "--path", "/app", *backup),

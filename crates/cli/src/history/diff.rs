@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use zooid_backup::PointInTime;
 use zooid_history::ChangeKind;
-use zooid_history::internal::selected_at;
+use zooid_history::internal::{Selection, selected_at};
 use zooid_subtree::display::json_line;
 
 use super::json::ChangeJson;
@@ -49,8 +49,8 @@ pub(super) fn run(args: &DiffArgs, location: &HistoryLocation) -> anyhow::Result
             args.at.len()
         ),
     };
-    let filter = PathFilter::new(&args.path, true)?;
-    let (selection, root) = (filter.selection(), filter.path);
+    let root = PathFilter::new(&args.path, true)?.path;
+    let selection = Selection::subtrees([&*root]);
     args.location
         .require_memory(&location.sources, &selection, 2)?;
     let old = selected_at(&location.sources, &first, &selection)?.tree;

@@ -15,10 +15,18 @@ const MAX_WHOLE_TREE_BYTES: u64 = 8 << 20;
 pub enum Depth {
     /// The node, with its stat as it is stored. Its number of children is unknown.
     Node,
-    /// The node and its children.
+    /// The node, and its children without their data.
     Children,
     /// The node and all its descendants.
     Subtree,
+}
+
+/// What a recovery keeps of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kept {
+    Nothing,
+    WithoutData,
+    Whole,
 }
 
 /// A set of paths. The recovered tree has the selected nodes and their ancestors, and may have others.
@@ -39,12 +47,21 @@ impl Selection {
 
     /// Selects one path.
     pub fn of(path: &str, depth: Depth) -> Selection {
+        let mut selection = Selection::subtrees([]);
+        selection.add(path, depth);
+        selection
+    }
+
+    /// Selects subtrees for a caller that ignores the usage of quotas, which may then be wrong.
+    pub fn subtrees<'p>(roots: impl IntoIterator<Item = &'p str>) -> Selection {
         let mut selection = Selection {
             paths: HashMap::default(),
             top_level_sample: 0,
             max_whole_tree_bytes: MAX_WHOLE_TREE_BYTES,
         };
-        selection.add(path, depth);
+        for root in roots {
+            selection.insert(root, Depth::Subtree);
+        }
         selection
     }
 
@@ -93,30 +110,37 @@ impl Selection {
         }
     }
 
-    /// Whether a node is kept. An ephemeral child of a selected node always is: the end of its session
+    /// Decides what is kept of a node. An ephemeral child of a selected node is always kept: the end of its session
     /// changes the parent's stat, and the transaction need not name the child.
-    pub(super) fn keeps(&mut self, path: &str, is_ephemeral: bool) -> bool {
+    pub(super) fn keeps(&mut self, path: &str, is_ephemeral: bool) -> Kept {
         if path.len() <= 1 {
-            return true;
+            return Kept::Whole;
         }
         let mut depth = self.paths.get("/").copied().unwrap_or(Depth::Node);
         let slashes = path.bytes().enumerate().skip(1).filter(|it| it.1 == b'/');
         let mut is_top_level = true;
         for (end, _) in slashes {
             if depth == Depth::Subtree {
-                return true;
+                return Kept::Whole;
             }
             let Some(&below) = self.paths.get(&path[..end]) else {
-                return false;
+                return Kept::Nothing;
             };
             (depth, is_top_level) = (below, false);
         }
-        if depth > Depth::Node || is_ephemeral || self.paths.contains_key(path) {
-            return true;
+        if depth == Depth::Subtree || self.paths.contains_key(path) {
+            return Kept::Whole;
+        }
+        if depth == Depth::Children || is_ephemeral {
+            return Kept::WithoutData;
         }
         let is_sampled = is_top_level && self.top_level_sample > 0;
         self.top_level_sample -= usize::from(is_sampled);
-        is_sampled
+        if is_sampled {
+            Kept::WithoutData
+        } else {
+            Kept::Nothing
+        }
     }
 }
 
@@ -125,7 +149,9 @@ mod tests {
     use super::*;
 
     fn kept(mut selection: Selection, paths: &str) -> String {
-        let kept = paths.split(' ').filter(|path| selection.keeps(path, false));
+        let kept = paths
+            .split(' ')
+            .filter(|path| selection.keeps(path, false) != Kept::Nothing);
         kept.collect::<Vec<_>>().join(" ")
     }
 
@@ -136,6 +162,8 @@ mod tests {
         assert_eq!(at(Depth::Node), "/a /a/b");
         assert_eq!(at(Depth::Children), "/a /a/b /a/b/c");
         assert_eq!(at(Depth::Subtree), "/a /a/b /a/b/c /a/b/c/d");
+        let child = Selection::of("/a", Depth::Children).keeps("/a/b", false);
+        assert_eq!(child, Kept::WithoutData);
         assert_eq!(kept(Selection::all(), paths), paths);
         let mut sampled = Selection::of("/a", Depth::Node);
         sampled.sample_top_level(1);
@@ -149,6 +177,7 @@ mod tests {
         let quota = Selection::of("/zookeeper/quota/a", Depth::Subtree);
         assert_eq!(kept(quota, "/a /a/b/c /b"), "/a /a/b/c");
         assert!(Selection::of("/zookeeper", Depth::Subtree).is_all());
+        assert!(!Selection::subtrees(["/zookeeper"]).is_all());
         assert!(!Selection::of("/zookeeper/config", Depth::Subtree).is_all());
     }
 }

@@ -74,8 +74,7 @@ impl Scope {
 
     /// Returns the nodes to restore, and some that show whether they come from the same ensemble.
     fn nodes(&self) -> Selection {
-        let mut nodes = Selection::of(&self.path, Depth::Subtree);
-        nodes.add(&self.quotas, Depth::Subtree);
+        let mut nodes = Selection::subtrees([&*self.path, &*self.quotas]);
         nodes.sample_top_level(TOP_LEVEL_SAMPLE);
         nodes
     }
@@ -230,7 +229,7 @@ fn find_in_data_dir(sources: &Sources, path: &str) -> anyhow::Result<Option<Stri
     walk_selected(
         sources,
         (&PointInTime::Zxid(0), &PointInTime::Latest),
-        &Selection::of(path, Depth::Subtree),
+        &Selection::subtrees([path]),
         &|changed| is_within(changed, path),
         &mut |event| {
             if let HistoryEvent::Transaction(transaction) = event {
