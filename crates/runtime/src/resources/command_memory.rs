@@ -24,12 +24,13 @@ const MAX_COMPRESSED_EXPANSION: u64 = 64;
 /// A command needs more memory than it can safely take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not enough free memory: this command needs more than {} MiB, and {} of {} MiB are free. Using the rest could \
-     get a server on this host killed",
-    .needed >> 20, .free >> 20, .limit >> 20
+    "not enough free memory: this command needs more than the {} MiB that it can use safely. Of {} MiB, {} are free, \
+     and {} must remain so that the kernel kills no server on this host",
+    .free.saturating_sub(*.reserve) >> 20, .limit >> 20, .free >> 20, .reserve >> 20
 )]
 pub struct MemoryShortage {
-    needed: u64,
+    /// What must stay free.
+    reserve: u64,
     free: u64,
     limit: u64,
 }
@@ -40,7 +41,7 @@ fn shortage(memory: FreeMemory, used: u64, more: u64) -> Option<MemoryShortage> 
     let reserve = (memory.limit / 12 + BASE_RESERVE_BYTES).min(MAX_RESERVE_BYTES);
     let (needed, left) = (used + more, memory.free.saturating_sub(more));
     (left < reserve.min(needed)).then_some(MemoryShortage {
-        needed,
+        reserve: reserve.min((used + memory.free) / 2),
         free: used + memory.free,
         limit: memory.limit,
     })
