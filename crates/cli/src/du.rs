@@ -11,6 +11,7 @@ use clap::Args;
 use serde::Serialize;
 use zooid_client::Options;
 use zooid_config::ConfigSources;
+use zooid_node::Settings;
 use zooid_node::internal::{Depth, Selection, select};
 use zooid_node::recover::Recovery;
 use zooid_options::Connection;
@@ -207,14 +208,22 @@ fn from_file(file: &Path, args: &DuArgs, usage: &mut Usage) -> anyhow::Result<St
     };
     let config = server_config::load(sources)?.config;
     let options = zooid_runtime::settings::storage_options::recover_options(&config);
-    let mut recovery = Recovery::new(&config.settings, |_| {});
     let selection = Selection::of(&args.path, Depth::Subtree);
     if selection.is_all() {
         args.memory.require_tree(&dirs, 1)?;
     }
-    select(&mut recovery, &selection);
-    recover(&OsFileSystem, &dirs, &options, &mut recovery)?;
-    usage.add_tree(&recovery.finish()?.tree);
+    let load = |extended_types| {
+        let settings = Settings {
+            extended_types,
+            ..config.settings.clone()
+        };
+        let mut recovery = Recovery::new(&settings, |_| {});
+        select(&mut recovery, &selection);
+        recover(&OsFileSystem, &dirs, &options, &mut recovery)?;
+        anyhow::Ok(recovery.finish()?.tree)
+    };
+    // The data does not record the setting. TTL nodes need it, and the sessions of server 255 exclude it.
+    usage.add_tree(&load(true).or_else(|error| load(false).map_err(|_| error))?);
     Ok(dir.display().to_string())
 }
 
