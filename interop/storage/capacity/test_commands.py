@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 from harness import wire
-from harness.server import ZOOID, Server
+from harness.expect import eventually
+from harness.server import REPO, ZOOID, Server
 from tools.bench.large_trees.dataset import APP_VALUES, Dataset, Shape
 from tools.bench.large_trees.shapes import SNAPSHOT_ZXID
 
@@ -104,9 +105,22 @@ def test_the_page_cache_counts_as_free_and_the_refusal_can_be_overridden(folder,
 @pytest.mark.root
 def test_one_tree_after_another_needs_memory_for_one(folder, container):
     backup = ("--backup", f"{folder}/backup")
-    with large_server(folder, container) as server:
+    # The caller's thread replays the first tree from the log, and the loader's threads build the second.
+    with Server(f"{folder}/server", "z", DEFAULTS | {"snapCount": 10 * NODES}) as server:
+        fill = ["bench", "fill", "--keys", "100000", "--size", "800", "--server", server.connect_string]
+        subprocess.run([ZOOID, *fill], check=True, capture_output=True, timeout=120)
+        container.output("backup", *backup, "--data-dir", server.data)
+    server.settings["snapCount"] = 2
+    with server:
+        client = server.client()
         for _ in range(3):
-            server.client().set("/app", b"changed")
-            take_snapshot(server)
-            container.output("backup", *backup, "--data-dir", server.data)
-    container.output("backup", "verify", *backup)
+            client.set("/", b"changed")
+        eventually(lambda: len(list(Path(server.data).glob("version-2/snapshot.*"))) > 1, "a snapshot of the tree")
+        container.output("backup", *backup, "--data-dir", server.data)
+    assert "intact" in container.output("backup", "verify", *backup)
+
+
+def test_du_reads_ttl_nodes_without_the_setting():
+    data = Path(REPO, "testdata/java-3.9.5/standalone-all/data")
+    done = subprocess.run([ZOOID, "du", "--file", data], capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0 and "nodes below /" in done.stdout, done.stderr
