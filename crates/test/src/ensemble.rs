@@ -39,7 +39,7 @@ pub struct Ensemble {
 }
 
 impl Ensemble {
-    /// Starts `size` members and waits until the ensemble serves clients.
+    /// Starts `size` members and waits until all of them serve clients.
     pub async fn start(size: usize) -> Ensemble {
         Ensemble::with(size, "").await
     }
@@ -65,6 +65,14 @@ impl Ensemble {
             _ports: ports,
         };
         ensemble.client().await.close().await;
+        // A member that has never synchronised does not vote, so a test could not yet stop the leader.
+        let start = Instant::now();
+        for member in &ensemble.members {
+            while !reports(member, "Mode: ").await {
+                assert!(start.elapsed() < STARTUP_TIMEOUT, "a member does not serve");
+                sleep(Duration::from_millis(10)).await;
+            }
+        }
         ensemble
     }
 
@@ -83,7 +91,7 @@ impl Ensemble {
         let start = Instant::now();
         loop {
             for (at, member) in self.members.iter().enumerate() {
-                if leads(member).await {
+                if reports(member, "Mode: leader").await {
                     return at;
                 }
             }
@@ -93,7 +101,8 @@ impl Ensemble {
     }
 }
 
-async fn leads(member: &Server) -> bool {
+/// Whether the member's answer to `srvr` contains `text`.
+async fn reports(member: &Server, text: &str) -> bool {
     let ask = async {
         let mut stream = TcpStream::connect(member.address()).await?;
         stream.write_all(b"srvr").await?;
@@ -102,5 +111,5 @@ async fn leads(member: &Server) -> bool {
         std::io::Result::Ok(answer)
     };
     let answer = timeout(SRVR_TIMEOUT, ask).await;
-    matches!(answer, Ok(Ok(answer)) if answer.contains("Mode: leader"))
+    matches!(answer, Ok(Ok(answer)) if answer.contains(text))
 }
