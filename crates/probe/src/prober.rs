@@ -185,6 +185,11 @@ impl Prober {
             is_complete = self.learn(&more);
             responses.extend(more);
         }
+        // The others answered before a member timed out, so they may still vouch for one that has just stopped.
+        if depth == ProbeDepth::All && !skip.is_empty() {
+            responses = self.query(&self.addresses, depth, skip).await;
+            self.learn(&responses);
+        }
         self.assemble(responses, depth)
     }
 
