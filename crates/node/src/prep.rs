@@ -1,6 +1,7 @@
 //! Validates write requests and prepares their transactions. The checks run in the same order as in
 //! Apache ZooKeeper (`PrepRequestProcessor` in Java).
 
+mod counter_jump;
 mod guarded;
 mod keeper;
 mod leadership;
@@ -14,7 +15,9 @@ use crate::limits;
 use crate::multi::{self, MultiDecodeFailure};
 use crate::outstanding_changes::{OutstandingChanges, PendingNodeState};
 use crate::refusal::Refusal;
+use crate::subtree_acls::SharedSubtreeAcls;
 use crate::time::ClockReading;
+use counter_jump::is_jump;
 use guarded::Removal;
 use std::borrow::Cow;
 use zooid_proto::client::{
@@ -50,6 +53,8 @@ pub(crate) struct Requester<'r> {
     pub peer: Option<&'r Peer>,
     /// The capacity alarms, if one is raised and applies to this requester.
     pub alarms: Option<&'r Alarms>,
+    /// The subtree ACLs, if another member has forwarded the request.
+    pub subtree_acls: Option<&'r SharedSubtreeAcls>,
 }
 
 impl Requester<'_> {
@@ -63,6 +68,7 @@ impl Requester<'_> {
             ids: &[],
             peer: None,
             alarms: None,
+            subtree_acls: None,
         }
     }
 }
@@ -795,6 +801,8 @@ impl<'w> PrepContext<'w> {
                 MultiOp::Delete(r) if r.path.as_deref().is_some_and(|it| replaced.contains(it)) => {
                     self.delete(r.path, r.version, Removal::Replacement)
                 }
+                MultiOp::Create(r) if is_jump(&r) => self.jump_counter(OpCode::Create, r, &txns),
+                MultiOp::Create2(r) if is_jump(&r) => self.jump_counter(OpCode::Create2, r, &txns),
                 op => self.part(op),
             };
             match made {

@@ -2,6 +2,8 @@
 
 pub mod connect_reason;
 
+pub use crate::counter_jump::{counter_jump_acl, counter_jump_target};
+
 /// Skips the buffered items of a snapshot, and returns whether it has ended.
 pub fn skip_snapshot_items(
     decoder: &mut crate::quorum::SnapshotDecoder,

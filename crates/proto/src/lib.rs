@@ -37,6 +37,7 @@ pub mod admin;
 pub mod client;
 mod compat;
 pub mod compression;
+mod counter_jump;
 pub mod defaults;
 pub mod error;
 pub mod filter;

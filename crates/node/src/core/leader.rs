@@ -196,6 +196,7 @@ impl Leader {
             ids: &request.identities,
             peer: Some(peer),
             alarms: pipeline.alarms.raised(),
+            subtree_acls: Some(&pipeline.shared.subtree_acls),
         };
         // The learner is Java or an earlier release, or has yet to learn of the alarm.
         let author = Author::new(request.session, &request.identities);

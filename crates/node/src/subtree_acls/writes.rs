@@ -5,8 +5,9 @@ use super::validation::SEQUENCE_DIGITS;
 use crate::keeper::multi as keeper_multi;
 use parking_lot::RwLock;
 use zooid_proto::client::{MultiOp, SetAclRequest, create_mode};
+use zooid_proto::internal::counter_jump_target;
 use zooid_proto::keeper::{Operation, WriteOp};
-use zooid_proto::path::CONFIG;
+use zooid_proto::path::{CONFIG, parent};
 use zooid_proto::records::perms;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Str};
 use zooid_tree::Tree;
@@ -44,6 +45,13 @@ pub(crate) fn denied_operation(
 fn permits(check: &SubtreeCheck<'_>, tree: &RwLock<Tree>, write: &WriteOp<'_>) -> bool {
     use MultiOp::{Check, Create, Create2, CreateContainer, CreateTtl, Delete, SetData};
     match write {
+        WriteOp::Standard(Create(r) | Create2(r))
+            if counter_jump_target(r.acl.as_deref()).is_some() =>
+        {
+            let path = text(&r.path);
+            check.requires(parent(path).unwrap_or("/"), perms::ADMIN)
+                && may_create(check, path, r.flags)
+        }
         WriteOp::Standard(Create(r) | Create2(r) | CreateContainer(r)) => {
             may_create(check, text(&r.path), r.flags)
         }

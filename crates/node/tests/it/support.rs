@@ -1,5 +1,6 @@
 //! Helpers that the standalone and ensemble tests share.
 
+pub(crate) mod counter_jump;
 pub(crate) mod keeper;
 pub(crate) mod pipeline_model;
 pub(crate) mod writes;

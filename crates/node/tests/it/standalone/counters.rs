@@ -1,9 +1,12 @@
-//! A parent whose child counter reaches its end.
+//! A parent whose child counter reaches its end, or jumps.
 
-use crate::standalone::driver::{OPTIONS, World, create, delete};
+use crate::standalone::driver::{Frame, OPTIONS, PeerId, World, create, delete};
+use crate::support::counter_jump::{counter_jump, first_failure};
 use zooid_proto::ErrorCode;
 use zooid_proto::client::create_mode::{PERSISTENT, PERSISTENT_SEQUENTIAL};
-use zooid_proto::records::StatPersisted;
+use zooid_proto::client::{MultiOp, MultiRequest, SetAclRequest};
+use zooid_proto::ops::Request;
+use zooid_proto::records::{Acl, StatPersisted, perms};
 use zooid_tree::{CounterNearOverflow, HIGH_CHILD_COUNTER, TreeLoader};
 
 fn with_counter(cversion: i32) -> World {
@@ -53,4 +56,65 @@ fn a_parent_is_reported_from_three_quarters_until_it_is_recreated() {
     world.send_all(client, &[delete("/busy/a"), delete("/busy"), recreate]);
     world.sync();
     assert_eq!(reported(&world), []);
+}
+
+fn counter(world: &World) -> i32 {
+    let tree = world.shared.tree.read();
+    tree.get("/busy").unwrap().persisted().cversion
+}
+
+/// Sends a multi, and returns the position and the error of the operation that fails.
+fn multi(world: &mut World, client: PeerId, ops: &[MultiOp<'_>]) -> Option<(usize, ErrorCode)> {
+    world.send(client, &Request::Multi(MultiRequest { ops: ops.to_vec() }));
+    world.sync();
+    match world.frames(client).pop() {
+        Some(Frame::Reply { body, .. }) => first_failure(&body),
+        other => panic!("expected a reply, got {other:?}"),
+    }
+}
+
+#[test]
+fn a_jump_only_raises_the_counter_and_keeps_the_digest() {
+    let mut world = with_counter(7);
+    let (client, _) = world.connect(10_000);
+    for (next, expected) in [(1_500_000, 1_500_000), (5, 1_500_002), (1 << 30, 1 << 30)] {
+        assert_eq!(
+            multi(&mut world, client, &counter_jump("/busy", next)),
+            None
+        );
+        assert_eq!(counter(&world), expected);
+    }
+    // A create in flight behind the jump gets the raised number.
+    let ops = counter_jump("/busy", 2_000_000_000).to_vec();
+    let sequential = create("/busy/n", b"", PERSISTENT_SEQUENTIAL);
+    world.send_all(client, &[Request::Multi(MultiRequest { ops }), sequential]);
+    world.sync();
+    assert!(world.shared.tree.read().get("/busy/n2000000000").is_some());
+    let mismatches = &world.shared.digest_mismatches;
+    assert_eq!(mismatches.load(std::sync::atomic::Ordering::Relaxed), 0);
+}
+
+#[test]
+fn a_jump_needs_a_step_before_it_a_possible_value_and_admin_permission() {
+    let mut world = with_counter(7);
+    let (client, _) = world.connect(10_000);
+    let (jump, beyond) = (counter_jump("/busy", 99), counter_jump("/busy", 1 << 31));
+    let alone = multi(&mut world, client, &jump[2..]);
+    assert_eq!(alone, Some((0, ErrorCode::BadArguments)));
+    let beyond = multi(&mut world, client, &beyond);
+    assert_eq!(beyond, Some((2, ErrorCode::InvalidAcl)));
+    let acl = vec![Acl::new(perms::ALL & !perms::ADMIN, "world", "anyone")];
+    let request = SetAclRequest {
+        path: Some("/busy".into()),
+        acl: Some(acl),
+        version: -1,
+    };
+    world.send(client, &Request::SetAcl(request));
+    assert_eq!(
+        multi(&mut world, client, &jump),
+        Some((2, ErrorCode::NoAuth))
+    );
+    let alone = multi(&mut world, client, &jump[2..]);
+    assert_eq!(alone, Some((0, ErrorCode::NoAuth)));
+    assert_eq!(counter(&world), 7);
 }

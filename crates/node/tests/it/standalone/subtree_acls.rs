@@ -1,6 +1,7 @@
 //! Every operation and every kind of watch against a subtree ACL, and secret session passwords.
 
 use crate::standalone::driver::{Frame, PeerId, World, create, get, handshake, set};
+use crate::support::counter_jump::{counter_jump, first_failure};
 use crate::support::keeper::{self, RawRequest, node, path, single};
 use zooid_config::internal::{MemberConfig, SubtreeAcl};
 use zooid_config::{ActiveValues, ConfigSources};
@@ -231,6 +232,20 @@ fn every_operation_needs_its_permission_whether_or_not_the_node_exists() {
         }
     }
     assert!(checked > 700, "{checked}");
+}
+
+#[test]
+fn a_counter_jump_needs_admin_permission_on_the_parent() {
+    for (granted, expected) in [(ALL, None), (ALL & !ADMIN, Some((2, ErrorCode::NoAuth)))] {
+        let mut fixture = Fixture::new(&["/app"]);
+        let client = fixture.connect(vec![user("ann:x")]);
+        let enforced = Some(vec![Acl::new(granted, "digest", "ann:x")]);
+        let trial = None;
+        fixture.commit([("/app", SubtreeAcl { enforced, trial })]);
+        let ops = counter_jump("/app", 5_000_000).to_vec();
+        let (_, reply) = fixture.call(client, &raw(&Request::Multi(MultiRequest { ops })));
+        assert_eq!(first_failure(&reply), expected);
+    }
 }
 
 #[test]
