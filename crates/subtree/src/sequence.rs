@@ -7,14 +7,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use zooid_client::{Client, Error, Stat};
+use zooid_client::{Client, Error, ErrorCode, Stat};
 use zooid_proto::path::{name, parent};
 
+use crate::counter_jump;
 use crate::read::{MAX_IN_FLIGHT, NodeReadResult, ReadFields, read_nodes};
 pub use crate::write::STEP_NODE;
-use crate::write::{BatchWriter, Status, Write};
+use crate::write::{BatchWriter, Status};
 
-/// The furthest that one counter is raised. Each step creates and deletes a child.
+/// The furthest that one counter is raised in steps, each of which creates and deletes a child. Steps are needed
+/// without ADMIN permission on the node, or under a leader that cannot raise a counter in one transaction.
 pub const MAX_STEPS: u32 = 1_000_000;
 /// The length of a sequence suffix.
 const SEQUENCE_DIGITS: usize = 10;
@@ -39,7 +41,7 @@ pub fn suffix(name: &str) -> Option<u32> {
 /// The reason that a counter was not raised.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CounterFailureCause {
-    /// It would take more than [`MAX_STEPS`] steps.
+    /// The leader cannot raise it in one transaction, and it would take more than [`MAX_STEPS`] steps.
     TooFar,
     /// The server rejected a request.
     Rejected(Error),
@@ -58,21 +60,53 @@ pub struct CounterFailure {
     pub cause: CounterFailureCause,
 }
 
+impl CounterFailure {
+    pub(crate) fn new(path: String, (current, required): (u32, u32), error: Error) -> Self {
+        // A step has the open ACL, so only a jump can have an invalid one.
+        let cause = match error.code() {
+            Some(ErrorCode::InvalidAcl) => CounterFailureCause::TooFar,
+            _ => CounterFailureCause::Rejected(error),
+        };
+        CounterFailure {
+            path,
+            current,
+            required,
+            cause,
+        }
+    }
+
+    /// Whether the counter is too far behind to be raised in steps.
+    pub(crate) fn is_distant(&self) -> bool {
+        self.required.saturating_sub(self.current) > MAX_STEPS
+    }
+
+    /// Explains the cause, with the remedy for a counter that cannot be raised in steps.
+    pub(crate) fn reason(&self) -> String {
+        match &self.cause {
+            _ if i32::try_from(self.required).is_err() => format!("the limit is {}", i32::MAX),
+            CounterFailureCause::TooFar => {
+                format!("more than {MAX_STEPS} steps need a leader that runs Zooid 0.1.4 or later")
+            }
+            CounterFailureCause::Rejected(error) => match error.code() {
+                Some(ErrorCode::NoAuth) if self.is_distant() => format!(
+                    "NoAuth: more than {MAX_STEPS} steps need ADMIN, CREATE and DELETE permission on it"
+                ),
+                Some(code) => code.name().to_owned(),
+                None => error.to_string(),
+            },
+        }
+    }
+}
+
 impl fmt::Display for CounterFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (path, current, wanted) = (&self.path, self.current, self.required);
         write!(
             f,
-            "{path}: cannot raise the sequence counter from {current} to {wanted} ("
-        )?;
-        match &self.cause {
-            CounterFailureCause::TooFar => write!(f, "more than {MAX_STEPS} steps")?,
-            CounterFailureCause::Rejected(error) => match error.code() {
-                Some(code) => f.write_str(code.name())?,
-                None => write!(f, "{error}")?,
-            },
-        }
-        f.write_str("): new sequential children will reuse numbers, or fail with NodeExists")
+            "{path}: cannot raise the sequence counter from {current} to {wanted} ({}): \
+             new sequential children will reuse numbers, or fail with NodeExists",
+            self.reason()
+        )
     }
 }
 
@@ -116,41 +150,47 @@ impl Counters {
                 let Some(visit) = visit else { continue };
                 let (path, wanted) = (path.clone(), *wanted);
                 let current = visit.stat().map_or(0, next_number);
-                let cause = match (visit, wanted.saturating_sub(current)) {
-                    (_, 0) => continue,
+                match (visit, wanted.saturating_sub(current)) {
+                    (_, 0) => {}
                     (NodeReadResult::Unreadable(node), _) if node.stat.is_none() => {
-                        CounterFailureCause::Rejected(node.error())
+                        failures.push(CounterFailure::new(path, (current, wanted), node.error()));
                     }
-                    (_, steps @ ..=MAX_STEPS) => {
-                        let write = Write::RaiseCounter { path, steps };
-                        writer.push(write, (current, wanted)).await?;
-                        continue;
+                    (_, steps) => {
+                        (writer.push_raise(path, (steps, wanted), (current, wanted))).await?
                     }
-                    _ => CounterFailureCause::TooFar,
-                };
-                failures.push(CounterFailure {
-                    path,
-                    current,
-                    required: wanted,
-                    cause,
-                });
+                }
             }
             writer.flush().await?;
             for outcome in writer.take_outcomes() {
                 if let Status::Rejected(error) = outcome.status
                     && !error.is_no_node()
                 {
-                    failures.push(CounterFailure {
-                        path: outcome.write.path().to_owned(),
-                        current: outcome.tag.0,
-                        required: outcome.tag.1,
-                        cause: CounterFailureCause::Rejected(error),
-                    });
+                    let path = outcome.write.path().to_owned();
+                    failures.push(CounterFailure::new(path, outcome.tag, error));
                 }
             }
         }
         Ok(failures)
     }
+}
+
+/// Returns the failure of a raise that needs more than [`MAX_STEPS`] steps, if the server would not let it jump.
+/// It changes nothing, and ignores write fences.
+pub(crate) async fn check_distant_raise(
+    client: &Client,
+    path: &str,
+    (current, required): (u32, u32),
+) -> Result<Option<CounterFailure>, Error> {
+    if required.saturating_sub(current) <= MAX_STEPS {
+        return Ok(None);
+    }
+    let code = counter_jump::probe(client, path, required).await?;
+    let code = code.filter(|code| *code != ErrorCode::NoNode.code());
+    Ok(code.map(|code| {
+        let (op, path) = ("Multi", path.to_owned());
+        let counters = (current, required);
+        CounterFailure::new(path.clone(), counters, Error::Refused { op, path, code })
+    }))
 }
 
 #[cfg(test)]

@@ -6,8 +6,10 @@ use std::mem::take;
 use futures_util::future::join_all;
 use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Op, acl};
 
+use crate::counter_jump;
 use crate::path::{ancestors, child};
 use crate::read::MAX_IN_FLIGHT;
+use crate::sequence::MAX_STEPS;
 
 /// The maximum number of operations in one transaction.
 pub const MAX_BATCH_OPS: usize = 1000;
@@ -203,6 +205,23 @@ impl<T> BatchWriter<T> {
     /// # Errors
     /// As [`flush`](Self::flush).
     pub async fn push(&mut self, write: Write, tag: T) -> Result<(), Error> {
+        self.enqueue(write, None, tag).await
+    }
+
+    /// Adds a [`Write::RaiseCounter`] by `steps`, after which the counter is `next`. If the steps do not fit in one
+    /// transaction, it jumps to `next` where the server permits that. More than [`MAX_STEPS`] can only jump, so their
+    /// rejection is that of the jump: `InvalidAcl` from a leader without that extension.
+    pub(crate) async fn push_raise(
+        &mut self,
+        path: String,
+        (steps, next): (u32, u32),
+        tag: T,
+    ) -> Result<(), Error> {
+        let write = Write::RaiseCounter { path, steps };
+        self.enqueue(write, Some(next), tag).await
+    }
+
+    async fn enqueue(&mut self, write: Write, jump_to: Option<u32>, tag: T) -> Result<(), Error> {
         let (ops, bytes) = (write.op_count(), write.size());
         let max_ops = match write.is_set_acl() {
             true => MAX_IN_FLIGHT,
@@ -228,7 +247,10 @@ impl<T> BatchWriter<T> {
                 self.reject(&write, ErrorCode::NoAuth.code())
             }
             Write::RaiseCounter { path, steps } if ops > max_ops || bytes > MAX_BATCH_BYTES => {
-                self.raise_in_chunks(path, *steps).await?
+                match jump_to {
+                    Some(next) => self.jump_or_step(&write, *steps, next).await?,
+                    None => self.raise_in_chunks(path, *steps).await?,
+                }
             }
             _ => {
                 self.batch_ops += ops;
@@ -325,6 +347,22 @@ impl<T> BatchWriter<T> {
             self.outcomes.push(CompletedWrite { write, tag, status });
         }
         result
+    }
+
+    async fn jump_or_step(
+        &mut self,
+        write: &Write,
+        steps: u32,
+        next: u32,
+    ) -> Result<Status, Error> {
+        match counter_jump::send(&self.client, write.path(), next).await? {
+            None => {
+                self.transactions += 1;
+                Ok(Status::Applied)
+            }
+            Some(_) if steps <= MAX_STEPS => self.raise_in_chunks(write.path(), steps).await,
+            Some(code) => Ok(self.reject(write, code)),
+        }
     }
 
     async fn raise_in_chunks(&mut self, path: &str, mut remaining: u32) -> Result<Status, Error> {

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from harness.expect import DEADLINE_S, Failure, eventually, require, same
-from harness.plugin import java_mark
+from harness.plugin import java_mark, zooid_only
 from harness.server import AGAINST_JAVA, KIND
 
 pytestmark = java_mark(KIND)
@@ -398,9 +398,22 @@ def test_sequence_counters_survive_without_sequential_children(lab):
     for path in copies:
         lab.cli("create", "-s", f"{path}/l/x-").ok(err=f"Created {path}/l/x-0000000010\n")
     # A counter that cannot be raised is a failure, but a name that only looks sequential is not.
-    result = lab.cli("import", "-", stdin='{"path":"/far","next_sequence":5000000}')
+    result = lab.cli("import", "-", stdin='{"path":"/far","acl":["world:anyone:cdrw"],"next_sequence":5000000}')
     same((result.code, "/far: cannot raise the sequence counter from 0 to 5000000" in result.err), (1, True), result.err)
-    same(lab.cli("import", "-", stdin='{"path":"/ids"}{"path":"/ids/0123456789"}').code, 0)
+    same(lab.cli("import", "-", stdin='{"path":"/ids","acl":["world:anyone:cdrw"]}{"path":"/ids/0123456789"}').code, 0)
+
+
+@zooid_only
+def test_copies_continue_a_counter_beyond_the_steps(lab):
+    same(lab.cli("import", "-", stdin='{"path":"/old"}{"path":"/old/q","next_sequence":1500000000}').code, 0)
+    same(lab.cli("cp", "-r", "/old", "/copy").code, 0)
+    same(lab.cli("mv", "-r", "/old", "/moved").code, 0)
+    for path in ("/copy", "/moved"):
+        lab.cli("create", "-s", f"{path}/q/x-").ok(err=f"Created {path}/q/x-1500000000\n")
+    lab.cli("setAcl", "/moved/q", "world:anyone:cdrw").ok()
+    result = lab.cli("mv", "-r", "/moved", "/again")
+    same((result.code, "need ADMIN" in result.err, "Nothing was moved" in result.err), (1, True, True), result.err)
+    lab.cli("ls", "/").ok("[copy, moved]\n")
 
 
 def test_diff_does_not_report_an_unreadable_node_as_missing(lab):

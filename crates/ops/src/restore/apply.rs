@@ -7,6 +7,8 @@ use anyhow::bail;
 use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl, perms};
 use zooid_proto::path::parent;
 use zooid_subtree::acl::transitional;
+use zooid_subtree::internal::push_raise;
+use zooid_subtree::sequence::MAX_STEPS;
 use zooid_subtree::{
     BatchWriter, CompletedWrite, MAX_IN_FLIGHT, NodeReadResult, ReadFields, Status, Write,
     read_nodes,
@@ -104,7 +106,12 @@ impl<'a> Applier<'a, '_> {
     /// Queues a write, or flushes the queue if there is none. Reports the writes that completed.
     async fn send(&mut self, write: Option<(Write, &'a Step)>) -> anyhow::Result<()> {
         let result = match write {
-            Some((write, step)) => self.writer.push(write, step).await,
+            Some((write, step)) => match (write, &step.change) {
+                (Write::RaiseCounter { path, steps }, &Change::RaiseCounter { next }) => {
+                    push_raise(&mut self.writer, path, (steps, next), step).await
+                }
+                (write, _) => self.writer.push(write, step).await,
+            },
             None => self.writer.flush().await,
         };
         // Some writes may have completed before an error.
@@ -127,6 +134,13 @@ impl<'a> Applier<'a, '_> {
                 }
                 (Status::Applied, ..) => self.reporter.changed(&step.path, &step.change),
                 (Status::Blocked, ..) => self.reporter.summary.blocked += 1,
+                (Status::Rejected(error), _, &Change::RaiseCounter { next: wanted })
+                    if error.code() == Some(ErrorCode::InvalidAcl) =>
+                {
+                    let current = wanted - step.increment;
+                    let reason = SkipReason::CounterTooFar { current, wanted };
+                    self.reporter.skipped(&step.path, &reason);
+                }
                 (Status::Rejected(error), ..) => {
                     let reason = diagnose(self.client, &write, error.code()).await;
                     self.reporter.skipped(&step.path, &reason);
@@ -212,6 +226,9 @@ async fn diagnose(client: &Client, write: &Write, code: Option<ErrorCode>) -> Sk
                 Write::Delete { .. } => (parent, perms::DELETE),
                 Write::SetData { .. } => (path, perms::WRITE),
                 Write::SetAcl { .. } => (path, perms::ADMIN),
+                Write::RaiseCounter { steps, .. } if *steps > MAX_STEPS => {
+                    (path, perms::ADMIN | perms::CREATE | perms::DELETE)
+                }
                 Write::RaiseCounter { .. } => (path, perms::CREATE | perms::DELETE),
             };
             SkipReason::denied(client, path, required).await

@@ -7,7 +7,7 @@ use zooid_history::{NodeState, RestoreAction, restore_action};
 use zooid_proto::path::{QUOTA, parent};
 use zooid_proto::reserved;
 use zooid_subtree::path::{ancestors, child, is_within};
-use zooid_subtree::sequence::{MAX_STEPS, next_number};
+use zooid_subtree::sequence::next_number;
 use zooid_subtree::{MAX_IN_FLIGHT, Node, NodeReadResult, ReadFields, read_nodes};
 use zooid_tree::{NodeRef, Tree};
 
@@ -282,13 +282,10 @@ impl Planner<'_, '_> {
         match wanted.saturating_sub(current) {
             0 => {}
             _ if is_within(path, QUOTA) => {}
-            increment @ ..=MAX_STEPS => {
+            increment => {
                 self.push(path.to_owned(), Change::RaiseCounter { next: wanted })
                     .increment = increment;
             }
-            _ => self
-                .reporter
-                .skipped(path, &SkipReason::CounterTooFar { current, wanted }),
         }
     }
 

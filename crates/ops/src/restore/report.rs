@@ -57,9 +57,9 @@ pub enum SkipReason {
         /// Who has the permission.
         holders: String,
     },
-    /// Raising the counter would take too many transactions.
+    /// The leader cannot raise the counter in one transaction, and it would take too many steps.
     #[error(
-        "its sequence counter was {wanted} and is now {current}: raising it would take too many transactions"
+        "its sequence counter was {wanted} and is now {current}: raising it that far needs a leader that runs Zooid 0.1.4 or later"
     )]
     CounterTooFar {
         /// The counter after the restore.
@@ -107,6 +107,7 @@ impl SkipReason {
             perms::CREATE => "CREATE",
             perms::DELETE => "DELETE",
             perms::ADMIN => "ADMIN",
+            _ if required & perms::ADMIN != 0 => "ADMIN, CREATE and DELETE",
             _ => "CREATE and DELETE",
         };
         let holders = client.get_acl(path).await.map(|(acl, _)| {

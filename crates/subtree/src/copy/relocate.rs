@@ -3,11 +3,12 @@
 use zooid_client::{Client, Error, Stat};
 
 use super::{CopyOptions, SourceCounters, check_destination, copy, create};
+use crate::counter_jump;
 use crate::delete::{DeleteOptions, delete_subtree};
 use crate::export::Entry;
 use crate::path::{absolute, is_within, relative};
 use crate::read::last_zxid;
-use crate::sequence::{MAX_STEPS, next_number};
+use crate::sequence::{CounterFailure, MAX_STEPS, check_distant_raise, next_number};
 use crate::source::Source;
 use crate::tracker::{OperationError, Problem, ProgressTracker};
 use crate::walk::Walker;
@@ -50,7 +51,12 @@ pub async fn move_subtree(
     let mut walker = Walker::new(client, from).without_child_names();
     while let Some(visit) = walker.next().await? {
         if let Some(stat) = visit.stat() {
-            check_movable(visit.path(), stat)?;
+            check_persistent(visit.path(), stat)?;
+            // The copy gets the same ACL. If another rule denies its jump, the source is not deleted.
+            if let Some(failure) = check_distant_raise(client, visit.path(), raise_of(stat)).await?
+            {
+                return Err(counter_error(&failure));
+            }
         }
     }
     on_phase(MovePhase::Copying);
@@ -81,9 +87,12 @@ async fn move_atomically(
     let mut walker = Walker::new(client, from).with_data().with_acl();
     let mut counters = SourceCounters::default();
     let (mut writes, mut deletes, mut bytes) = (Vec::new(), Vec::new(), 0);
+    // Each write of a jump, with the path and the counters to report if it is rejected.
+    let mut jumps = Vec::new();
     while let Some(visit) = walker.next().await? {
         let node = visit.readable()?;
-        check_movable(&node.path, &node.stat)?;
+        check_persistent(&node.path, &node.stat)?;
+        let (current, next) = raise_of(&node.stat);
         let (path, version) = (node.path.clone(), Some(node.stat.version));
         let rest = relative(&path, from).expect("the walk starts at the root");
         let destination = absolute(to, rest);
@@ -92,17 +101,31 @@ async fn move_atomically(
             return Err(OperationError::Aborted(Problem::MaskedAcl { path, user }));
         }
         counters.add(&destination, &entry);
+        // No later steps could make up for a rejected jump, so it is part of the move.
+        if next.saturating_sub(current) > MAX_STEPS {
+            for write in counter_jump::writes(&destination, next) {
+                bytes += write.size();
+                jumps.push((write, (path.clone(), (current, next))));
+            }
+        }
         let (create, delete) = (create(destination, entry), Write::Delete { path, version });
         bytes += create.size() + delete.size();
         writes.push(create);
         deletes.push(delete);
-        if writes.len() * 2 > MAX_BATCH_OPS || bytes > MAX_BATCH_BYTES {
+        if writes.len() * 2 + jumps.len() > MAX_BATCH_OPS || bytes > MAX_BATCH_BYTES {
             return Ok(false);
         }
     }
     let nodes = writes.len() as u64;
     writes.extend(deletes.into_iter().rev());
-    if let Some((index, code)) = commit(client, writes.iter().collect()).await? {
+    let all = writes.iter().chain(jumps.iter().map(|(write, _)| write));
+    if let Some((index, code)) = commit(client, all.collect()).await? {
+        if let Some(index) = index.checked_sub(writes.len()) {
+            let (path, counters) = jumps.swap_remove(index).1;
+            let (op, node) = ("Multi", path.clone());
+            let error = Error::Refused { op, path, code };
+            return Err(counter_error(&CounterFailure::new(node, counters, error)));
+        }
         let (op, path) = ("Multi", writes[index].path().to_owned());
         let problem = Problem::rejected(&writes[index], Error::Refused { op, path, code });
         return Err(OperationError::Aborted(problem));
@@ -114,18 +137,26 @@ async fn move_atomically(
     Ok(true)
 }
 
-fn check_movable(path: &str, stat: &Stat) -> Result<(), OperationError> {
-    let next = next_number(stat);
-    let reason = if stat.ephemeral_owner != 0 {
-        "is an ephemeral node, which only its session can create".to_owned()
-    } else if next.saturating_sub(stat.num_children.unsigned_abs()) > MAX_STEPS {
-        format!(
-            "has a sequence counter of {next}, which a new node cannot be raised to (copy it and delete the original to accept a lower counter)"
-        )
-    } else {
-        return Ok(());
-    };
-    Err(OperationError::Precondition(format!(
-        "{path} {reason}. Nothing was moved"
-    )))
+/// Returns the counter of a new copy that has all its children, and that of the original.
+fn raise_of(stat: &Stat) -> (u32, u32) {
+    (stat.num_children.unsigned_abs(), next_number(stat))
+}
+
+fn check_persistent(path: &str, stat: &Stat) -> Result<(), OperationError> {
+    match stat.ephemeral_owner {
+        0 => Ok(()),
+        _ => Err(OperationError::Precondition(format!(
+            "{path} is an ephemeral node, which only its session can create. Nothing was moved"
+        ))),
+    }
+}
+
+fn counter_error(failure: &CounterFailure) -> OperationError {
+    OperationError::Precondition(format!(
+        "{} has a sequence counter of {}, which a new node cannot be raised to ({}). \
+         Nothing was moved: to accept a lower counter, copy it and delete the original",
+        failure.path,
+        failure.required,
+        failure.reason()
+    ))
 }

@@ -1,7 +1,7 @@
 //! Tests the walker, the writer and the counters against a server.
 
 use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl, perms};
-use zooid_subtree::sequence::{CounterFailureCause, Counters, MAX_STEPS, next_number};
+use zooid_subtree::sequence::{Counters, MAX_STEPS, next_number};
 use zooid_subtree::{BatchWriter, NodeReadResult, ReadFields, Status, Walker, Write, delete_all};
 use zooid_test::Server;
 
@@ -146,10 +146,15 @@ async fn a_rejection_blocks_only_the_dependent_writes() {
 async fn counters_are_raised_or_reported() {
     let server = Server::start().await;
     let client = server.client().await;
-    let writes = ["/few", "/high", "/high/a", "/high/b", "/many", "/too-far"];
+    let writes = ["/few", "/high", "/high/a", "/high/b", "/many", "/far"];
     apply(&client, writes.map(|path| create(path, b"", perms::ALL))).await;
     apply(&client, [create("/denied", b"", perms::READ)]).await;
+    let without_admin = perms::ALL & !perms::ADMIN;
+    let writes = ["/steps", "/too-far"].map(|path| create(path, b"", without_admin));
+    apply(&client, writes).await;
     let mut counters = Counters::default();
+    counters.require("/far", 2_000_000_000);
+    counters.require("/steps", 1234);
     for (path, next) in [("/denied", 1), ("/few", 3), ("/high", 1), ("/many", 1234)] {
         counters.require(path, next);
     }
@@ -157,10 +162,16 @@ async fn counters_are_raised_or_reported() {
     counters.require("/too-far", MAX_STEPS + 1);
     let failures = counters.raise(&client).await.unwrap();
     let failures = failures.iter();
-    let failures =
-        failures.map(|failure| (&*failure.path, failure.cause == CounterFailureCause::TooFar));
-    assert!(failures.eq([("/too-far", true), ("/denied", false)]));
-    for (path, expected) in [("/few", (3, 0)), ("/high", (2, 2)), ("/many", (1234, 0))] {
+    let failures = failures.map(|it| (&*it.path, it.to_string().contains("need ADMIN")));
+    assert!(failures.eq([("/denied", false), ("/too-far", true)]));
+    for (path, expected) in [
+        ("/far", (2_000_000_000, 0)),
+        ("/few", (3, 0)),
+        ("/high", (2, 2)),
+        ("/many", (1234, 0)),
+        ("/steps", (1234, 0)),
+        ("/too-far", (0, 0)),
+    ] {
         let stat = client.exists(path).await.unwrap().unwrap();
         assert_eq!((next_number(&stat), stat.num_children), expected, "{path}");
     }
