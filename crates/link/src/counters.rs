@@ -7,7 +7,8 @@ use std::collections::HashMap;
 
 use zooid_client::{Client, Error};
 use zooid_proto::path::{name, parent};
-use zooid_subtree::sequence::{next_number, suffix};
+use zooid_subtree::internal::{check_distant_raise, is_distant};
+use zooid_subtree::sequence::{CounterFailure, Counters, next_number, suffix};
 use zooid_subtree::{MAX_IN_FLIGHT, ReadFields, read_nodes};
 
 use crate::map::PathMap;
@@ -56,6 +57,7 @@ impl SourceCounters {
 /// A target node whose counter is too low.
 pub(crate) struct LaggingSequenceCounter {
     pub(crate) path: String,
+    pub(crate) current: u32,
     pub(crate) required: u32,
     /// Raising the counter of a childless container makes the server delete it.
     pub(crate) is_childless: bool,
@@ -72,9 +74,11 @@ pub(crate) async fn find_low(
         let visits = read_nodes(client, paths, STAT_ONLY).await?;
         for ((path, wanted), visit) in chunk.iter().zip(visits) {
             let Some(visit) = visit else { continue };
-            if visit.stat().map_or(0, next_number) < *wanted {
+            let current = visit.stat().map_or(0, next_number);
+            if current < *wanted {
                 low.push(LaggingSequenceCounter {
                     path: path.clone(),
+                    current,
                     required: *wanted,
                     is_childless: visit.stat().is_none_or(|stat| stat.num_children == 0),
                 });
@@ -82,4 +86,56 @@ pub(crate) async fn find_low(
         }
     }
     Ok(low)
+}
+
+/// Returns the bounds that raise these counters.
+pub(crate) fn bounds(low: &[LaggingSequenceCounter]) -> Counters {
+    let mut counters = Counters::default();
+    for counter in low {
+        counters.require(&counter.path, counter.required);
+    }
+    counters
+}
+
+/// What a switchover does if a counter is too far behind for steps, and cannot jump.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CounterGapPolicy {
+    /// It fails before it fences the source.
+    Refuse,
+    /// It continues, and reports the counter.
+    Ignore,
+}
+
+/// The cause of a refused switchover: the counters that would restart in the target.
+#[derive(Debug, thiserror::Error)]
+#[error("the target cannot continue the source's sequence numbers")]
+pub struct CounterGapError(pub Vec<CounterFailure>);
+
+impl CounterGapPolicy {
+    /// Checks that the target would raise each of these counters, without changing any.
+    pub(crate) async fn check_ahead(
+        self,
+        target: &Client,
+        low: &[LaggingSequenceCounter],
+    ) -> anyhow::Result<()> {
+        let mut failures = Vec::new();
+        for counter in low {
+            let counters = (counter.current, counter.required);
+            failures.extend(check_distant_raise(target, &counter.path, counters).await?);
+        }
+        self.check(&failures)
+    }
+
+    /// Checks the result of a raise.
+    pub(crate) fn check(self, failures: &[CounterFailure]) -> anyhow::Result<()> {
+        let gaps: Vec<_> = failures
+            .iter()
+            .filter(|it| is_distant(it))
+            .cloned()
+            .collect();
+        match self == CounterGapPolicy::Ignore || gaps.is_empty() {
+            true => Ok(()),
+            false => Err(CounterGapError(gaps).into()),
+        }
+    }
 }

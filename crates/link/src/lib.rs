@@ -7,6 +7,8 @@
 //! | run a link | [`supervisor`] (active instance, retries), [`direct`] (the replication loop), [`metrics`] |
 //! | operate a link | [`status`], [`verify`], [`switchover`], [`promote`] |
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
+
 pub mod acls;
 pub mod change;
 mod clock;
@@ -20,6 +22,9 @@ mod fence;
 mod fingerprints;
 mod handover;
 mod http;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod internal;
 pub mod location;
 pub mod map;
 pub mod metrics;

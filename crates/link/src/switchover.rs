@@ -24,7 +24,7 @@ use zooid_proto::reserved::{CLOSED, ID, LINKS};
 use zooid_subtree::sequence::{CounterFailure, CounterFailureCause, Counters};
 
 use crate::acls::AclPolicy;
-use crate::counters::find_low;
+use crate::counters::{CounterGapPolicy, LaggingSequenceCounter, bounds, find_low};
 use crate::fence;
 use crate::handover::{
     CleanupReport, check_target_fences, delete_ephemerals, end_link, scan_target,
@@ -165,11 +165,20 @@ impl Switchover<'_> {
     /// # Errors
     /// The switchover would fail.
     pub async fn dry_run(&self) -> Result<Plan, SwitchoverError> {
+        self.dry_run_with(CounterGapPolicy::Refuse).await
+    }
+
+    pub(crate) async fn dry_run_with(
+        &self,
+        gaps: CounterGapPolicy,
+    ) -> Result<Plan, SwitchoverError> {
         let (link, options) = self.load().await?;
         self.check_source(std::future::pending()).await?;
         let plan = async {
             self.check(&link, &options).await?;
             let mut verifier = self.compare(&options).await?;
+            let low = self.low_counters(&mut verifier, &options).await?;
+            gaps.check_ahead(self.target, &low).await?;
             let pass = self.converge(&mut verifier).await?;
             let ephemerals = verifier.fingerprints.ephemerals.len();
             let estimated_outage =
@@ -195,6 +204,14 @@ impl Switchover<'_> {
         &self,
         stop: impl Future<Output = ()>,
     ) -> Result<SwitchoverResult, SwitchoverError> {
+        self.run_with(CounterGapPolicy::Refuse, stop).await
+    }
+
+    pub(crate) async fn run_with(
+        &self,
+        gaps: CounterGapPolicy,
+        stop: impl Future<Output = ()>,
+    ) -> Result<SwitchoverResult, SwitchoverError> {
         let (link, options) = self.load().await?;
         let mut stop = pin!(stop);
         self.check_source(stop.as_mut()).await?;
@@ -205,7 +222,7 @@ impl Switchover<'_> {
             let fenced = tokio::select! {
                 biased;
                 () = stop => Err(anyhow!(INTERRUPTED)),
-                fenced = self.fence(&link, &options) => fenced,
+                fenced = self.fence(&link, &options, gaps) => fenced,
             };
             match fenced {
                 // Freeing the fingerprints takes time, so they outlive the outage.
@@ -413,14 +430,18 @@ impl Switchover<'_> {
         &self,
         link: &LinkStatus,
         options: &TargetOptions,
+        gaps: CounterGapPolicy,
     ) -> anyhow::Result<(FencedState, Verifier<'_>)> {
         self.check(link, options).await?;
         let mut verifier = self.compare(options).await?;
         // The link normally keeps the counters current. If it has not, raise them before the outage.
-        let counters = self.low_counters(&mut verifier, options).await?;
-        let (fenced_counters, failed_counters): (Vec<_>, _) = raise(counters, self.target).await?.into_iter().partition(|failure| {
+        let low = self.low_counters(&mut verifier, options).await?;
+        // A target that is still fenced takes its counters only after the commit point, too late for a refusal.
+        gaps.check_ahead(self.target, &low).await?;
+        let (fenced_counters, failed_counters): (Vec<_>, _) = raise(bounds(&low), self.target).await?.into_iter().partition(|failure| {
             matches!(&failure.cause, CounterFailureCause::Rejected(error) if error.code() == Some(ErrorCode::NotReadOnly))
         });
+        gaps.check(&failed_counters)?;
         self.converge(&mut verifier).await?;
 
         (self.progress)(Progress::Fencing);
@@ -452,7 +473,7 @@ impl Switchover<'_> {
                 report.unsettled
             );
         }
-        let mut counters = self.low_counters(&mut verifier, options).await?;
+        let mut counters = bounds(&self.low_counters(&mut verifier, options).await?);
         for failure in fenced_counters {
             counters.require(&failure.path, failure.required);
         }
@@ -470,18 +491,14 @@ impl Switchover<'_> {
         &self,
         verifier: &mut Verifier<'_>,
         options: &TargetOptions,
-    ) -> anyhow::Result<Counters> {
+    ) -> anyhow::Result<Vec<LaggingSequenceCounter>> {
         let wanted = verifier
             .source
             .take_counters()
             .into_target_paths(&options.map);
-        let mut counters = Counters::default();
-        for low in find_low(self.target, &wanted).await? {
-            if !(low.is_childless && verifier.fingerprints.containers.contains(&low.path)) {
-                counters.require(&low.path, low.required);
-            }
-        }
-        Ok(counters)
+        let mut low = find_low(self.target, &wanted).await?;
+        low.retain(|it| !(it.is_childless && verifier.fingerprints.containers.contains(&it.path)));
+        Ok(low)
     }
 
     /// Commits and completes the switchover. Each step is idempotent.
@@ -545,7 +562,7 @@ impl Switchover<'_> {
                 let fenced = FencedState {
                     since: None,
                     ephemerals,
-                    counters: self.low_counters(&mut verifier.await?, options).await?,
+                    counters: bounds(&self.low_counters(&mut verifier.await?, options).await?),
                     failed_counters: Vec::new(),
                 };
                 self.finish(options, fenced).await

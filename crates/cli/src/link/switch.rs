@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use clap::Args;
 use zooid_link::EphemeralPolicy;
+use zooid_link::internal::{CounterGapError, CounterGapPolicy, dry_run_switchover, run_switchover};
 use zooid_link::switchover::{ReverseLink, Switchover, SwitchoverError, TreeMismatchError};
 use zooid_options::internal::{context_flag, resolve_source, source_context};
 use zooid_options::link::TrustArgs;
@@ -13,6 +14,7 @@ use zooid_options::{Connection, SourceArgs};
 use super::print::{MAX_LISTED, ProgressPrinter, report, warn_about};
 use super::{TargetArgs, with_session};
 use crate::output::{print, print_error};
+use crate::text::shown;
 use crate::{executor, signals};
 
 /// Move writes from the source of a link to its target without losing any.
@@ -31,6 +33,9 @@ pub(super) struct SwitchArgs {
     /// Run all checks and estimate the write outage, without fencing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Switch even if the target cannot continue a parent's sequence numbers.
+    #[arg(long)]
+    ignore_sequence_counters: bool,
     #[command(flatten)]
     source: SourceArgs,
     /// Client addresses of the source. Without --from-context, the connection options apply to both sides.
@@ -114,8 +119,14 @@ async fn switch(
     if let Some(addresses) = &args.to_http {
         switchover.check_target_http(addresses).await?;
     }
+    let gaps = match args.ignore_sequence_counters {
+        true => CounterGapPolicy::Ignore,
+        false => CounterGapPolicy::Refuse,
+    };
     if args.dry_run {
-        let plan = switchover.dry_run().await.map_err(explain)?;
+        let plan = dry_run_switchover(switchover, gaps)
+            .await
+            .map_err(explain)?;
         return Ok(format!(
             "The switchover is possible. It fences {} in the source, with an estimated write outage of {:.2} s.\n{}\n",
             plan.roots.join(", "),
@@ -123,7 +134,8 @@ async fn switch(
             reverse_command(args, to, plan.reverse)
         ));
     }
-    let outcome = switchover.run(signals::stop()?).await.map_err(explain)?;
+    let outcome = run_switchover(switchover, gaps, signals::stop()?).await;
+    let outcome = outcome.map_err(explain)?;
     warn_about(&outcome.cleanup);
     let outage = outcome
         .outage
@@ -139,6 +151,17 @@ async fn switch(
 fn explain(SwitchoverError { error, side }: SwitchoverError) -> anyhow::Error {
     if let Some(TreeMismatchError(mismatch)) = error.downcast_ref() {
         print_error(report(mismatch, MAX_LISTED).trim_end());
+    }
+    if let Some(CounterGapError(failures)) = error.downcast_ref() {
+        for failure in failures.iter().take(MAX_LISTED) {
+            print_error(&shown(&failure.to_string()));
+        }
+        if let more @ 1.. = failures.len().saturating_sub(MAX_LISTED) {
+            print_error(&format!("... and {more} more"));
+        }
+        return anyhow!(
+            "{error:#}: remove the cause above, or add --ignore-sequence-counters to let the numbers restart. {side}."
+        );
     }
     anyhow!("{error:#}. {side}.")
 }
