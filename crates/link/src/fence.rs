@@ -6,7 +6,7 @@ use zooid_model::id::parse_id;
 use zooid_proto::reserved::CLOSED;
 
 use crate::map::is_within;
-use crate::session::{IMPOSSIBLE_VERSION, create_protected};
+use crate::session::{create_protected, rejected_set};
 
 /// One line of `/zooid/closed`: `PATH`, or `PATH 0xSESSION` to exempt a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,7 +90,7 @@ pub(crate) async fn exempt_session(client: &Client, path: &str) -> anyhow::Resul
 /// Fails unless the client may change the fences. It changes nothing.
 pub(crate) async fn check_permission(client: &Client) -> anyhow::Result<()> {
     let open = acl::open();
-    let mut ops = vec![Op::set(CLOSED, b"", Some(IMPOSSIBLE_VERSION))];
+    let mut ops = Vec::from(rejected_set(CLOSED));
     if read(client).await?.1.is_none() {
         ops.insert(0, Op::create(CLOSED, b"", &open, CreateMode::Persistent));
     }

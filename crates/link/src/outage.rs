@@ -9,7 +9,7 @@ use zooid_client::{Client, Error};
 use zooid_proto::reserved::LINKS;
 use zooid_subtree::MAX_IN_FLIGHT;
 
-use crate::session::IMPOSSIBLE_VERSION;
+use crate::session::rejected_set;
 use crate::verify::POLL_INTERVAL;
 
 /// The number of consecutive requests to each side while the source is fenced, apart from the comparison.
@@ -34,7 +34,7 @@ async fn time_writes(client: &Client, count: usize) -> anyhow::Result<Duration> 
     let (start, mut writes) = (Instant::now(), JoinSet::new());
     for _ in 0..count {
         let client = client.clone();
-        writes.spawn(async move { client.set(LINKS, b"", Some(IMPOSSIBLE_VERSION)).await });
+        writes.spawn(async move { client.multi(&rejected_set(LINKS)).await });
     }
     for result in writes.join_all().await {
         if let Err(error @ Error::Lost { .. }) = result {

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, bail};
 use tokio::time::sleep;
 use zooid_client::internal::{has_admin_secret, is_temporary};
-use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Options, Security, acl, perms};
+use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Op, Options, Security, acl, perms};
 use zooid_model::link::LOCK;
 use zooid_proto::reserved::{ID, LINKS};
 
@@ -14,10 +14,14 @@ use zooid_proto::reserved::{ID, LINKS};
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The permissions that change a node or its children.
 pub(crate) const MODIFY: i32 = perms::ALL & !perms::READ;
-/// A write that expects this version cannot succeed.
-pub(crate) const IMPOSSIBLE_VERSION: i32 = i32::MIN;
 /// A standby instance takes over this long after the active one was killed.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns operations that fail with `BadVersion` wherever a write of the node is otherwise permitted. A node can have
+/// any version, but not the same one twice in a row.
+pub(crate) fn rejected_set(path: &str) -> [Op<'_>; 2] {
+    [Op::set(path, b"", Some(0)), Op::set(path, b"", Some(0))]
+}
 
 /// Returns whether a retry may succeed.
 pub fn is_transient(error: &Error) -> bool {

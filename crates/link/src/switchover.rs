@@ -34,9 +34,7 @@ use crate::nodes::SourceNodeClient;
 use crate::options::{EphemeralPolicy, TargetOptions};
 use crate::outage;
 use crate::progress::Progress;
-use crate::session::{
-    IMPOSSIBLE_VERSION, create_protected, delete_if_present, existing_id, link_path,
-};
+use crate::session::{create_protected, delete_if_present, existing_id, link_path, rejected_set};
 use crate::status::{self, LinkStatus};
 use crate::stream::SourceEndpoints;
 use crate::trust::TrustedIdentities;
@@ -454,7 +452,7 @@ impl Switchover<'_> {
         added.context("cannot fence the source")?;
         for root in &roots {
             // An Apache ZooKeeper leader stores the fence but ignores it.
-            match self.source.set(root, b"", Some(IMPOSSIBLE_VERSION)).await {
+            match self.source.multi(&rejected_set(root)).await {
                 Err(error) if error.code() == Some(ErrorCode::NotReadOnly) => {}
                 Err(error) if error.code() != Some(ErrorCode::BadVersion) => {
                     return Err(error).context(format!("cannot check the fence at {root}"));

@@ -15,7 +15,7 @@ pub(crate) fn first_write(tree: &Tree) -> Option<i64> {
     let top_level = top_level.take(MAX_EXAMINED_NODES);
     let nodes = built_in.chain(top_level.filter_map(|name| tree.get(&format!("/{name}"))));
     let changes = nodes.map(|node| node.persisted()).flat_map(|stat| {
-        let acl = if stat.aversion > 0 { i64::MAX } else { 0 };
+        let acl = if stat.aversion != 0 { i64::MAX } else { 0 };
         [stat.czxid, stat.mzxid, stat.pzxid, acl]
     });
     let has_nodes = tree.len() > BUILT_IN_PATHS.len() + 1;

@@ -107,7 +107,7 @@ impl Difference {
         let same_data =
             (now.mzxid, now.mtime, now.version) == (stat.mzxid, stat.mtime, stat.version);
         let same_children = (now.pzxid, now.cversion) == (stat.pzxid, stat.cversion);
-        let data = same_data || now.mzxid > newest && now.version > stat.version;
+        let data = same_data || now.mzxid > newest && now.version.wrapping_sub(stat.version) > 0;
         let children = same_children || now.pzxid > newest && now.cversion >= stat.cversion;
         Some(Difference {
             is_same_node,

@@ -106,8 +106,10 @@ impl IdempotencyMarkers {
                 _ => return Err(error),
             }
         };
-        let version = version + 1;
-        self.return_to_pool(IdempotencyMarker { ephemeral, version });
+        // A marker is dropped before its version wraps, because -1 would match every version.
+        if let Some(version) = version.checked_add(1) {
+            self.return_to_pool(IdempotencyMarker { ephemeral, version });
+        }
         Ok(results)
     }
 

@@ -45,7 +45,8 @@ fn compare(
     // A clone shares the creation of a node, but not the writes after it was taken.
     let agrees = |logged: &StatPersisted| {
         let is_same_write = (live.mzxid, live.mtime) == (logged.mzxid, logged.mtime);
-        is_same_node(live, logged) && (is_same_write || live.version > logged.version)
+        let has_later_write = live.version.wrapping_sub(logged.version) > 0;
+        is_same_node(live, logged) && (is_same_write || has_later_write)
     };
     (1..=zxid)
         .contains(&live.czxid)

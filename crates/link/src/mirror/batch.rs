@@ -9,6 +9,7 @@ use zooid_client::{Acl, CreateMode, Op};
 
 use crate::change::NodeLifetime;
 use crate::node::Node;
+use crate::session::rejected_set;
 
 /// The maximum number of writes in a multi.
 pub(crate) const MAX_OPS: usize = 500;
@@ -18,8 +19,15 @@ pub(crate) const MAX_CONNECTION_LOSSES: u32 = 3;
 const OP_BYTES: usize = 64;
 /// The capacity of each per-node cache. An entry takes up to 16 bytes.
 pub(crate) const MAX_CACHED_NODES: usize = 4 << 20;
-/// The expected version of a node that belongs to another client. No node has it, so writes fail.
-pub(crate) const FOREIGN: i32 = i32::MIN;
+
+/// What the link expects of a target node. Versions wrap, so no number can stand for a special case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Expected {
+    /// The version that the link has written or found.
+    Version(i32),
+    /// The node belongs to another client, so a write to it must be rejected.
+    Foreign,
+}
 
 /// One write to the target.
 #[derive(Debug, Clone)]
@@ -27,7 +35,7 @@ pub(crate) struct Write {
     pub(crate) path: String,
     pub(crate) action: Action,
     /// The expected version, if it is known.
-    pub(crate) version: Option<i32>,
+    pub(crate) version: Option<Expected>,
     /// The node and its parent as the source had them at this change, if the target may have expired them.
     pub(crate) expiring: Vec<(String, Node)>,
 }
@@ -114,15 +122,24 @@ impl Write {
         self.path.len() + OP_BYTES + more
     }
 
-    pub(crate) fn op(&self) -> Op<'_> {
-        match &self.action {
-            Action::Create { data, acl, mode } => {
-                Op::create(&self.path, data.as_deref(), acl, *mode)
+    /// Appends its operations to those of a multi.
+    pub(crate) fn push_ops<'w>(&'w self, ops: &mut Vec<Op<'w>>) {
+        let path = &self.path;
+        let version = match (self.version, &self.action) {
+            (Some(Expected::Foreign), Action::Set { .. }) => return ops.extend(rejected_set(path)),
+            // The second delete finds no node, whatever its version was.
+            (Some(Expected::Foreign), Action::Delete) => {
+                return ops.extend([Op::delete(path, Some(0)), Op::delete(path, Some(0))]);
             }
-            Action::Set { data, .. } => Op::set(&self.path, data.as_deref(), self.version),
-            Action::Delete => Op::delete(&self.path, self.version),
+            (Some(Expected::Version(version)), _) => Some(version),
+            _ => None,
+        };
+        ops.push(match &self.action {
+            Action::Create { data, acl, mode } => Op::create(path, data.as_deref(), acl, *mode),
+            Action::Set { data, .. } => Op::set(path, data.as_deref(), version),
+            Action::Delete => Op::delete(path, version),
             Action::Acl(..) => unreachable!("an ACL change is never part of a multi"),
-        }
+        });
     }
 }
 
@@ -184,12 +201,12 @@ impl Batch {
 #[derive(Debug, Default)]
 pub(crate) struct WrittenVersions {
     hasher: RandomState,
-    all: HashMap<u64, i32>,
+    all: HashMap<u64, Expected>,
 }
 
 impl WrittenVersions {
     /// Returns the version that a node has unless another client has written to it.
-    pub(crate) fn of(&self, path: &str) -> Option<i32> {
+    pub(crate) fn of(&self, path: &str) -> Option<Expected> {
         self.all.get(&self.hasher.hash_one(path)).copied()
     }
 
@@ -199,7 +216,7 @@ impl WrittenVersions {
         self.all.reserve(nodes.saturating_sub(self.all.len()));
     }
 
-    pub(crate) fn record(&mut self, path: &str, version: Option<i32>) {
+    pub(crate) fn record(&mut self, path: &str, version: Option<Expected>) {
         let key = self.hasher.hash_one(path);
         match version {
             Some(version) if self.all.len() < MAX_CACHED_NODES || self.all.contains_key(&key) => {
@@ -218,13 +235,13 @@ impl WrittenVersions {
             match write.action {
                 Action::Create { .. } => {
                     if self.all.len() < MAX_CACHED_NODES {
-                        self.all.insert(key, 0);
+                        self.all.insert(key, Expected::Version(0));
                     }
                 }
                 Action::Set { .. } => {
                     let known = self.all.get_mut(&key);
                     write.version = known.as_deref().copied();
-                    if let Some(version) = known.filter(|version| **version != FOREIGN) {
+                    if let Some(Expected::Version(version)) = known {
                         *version = version.wrapping_add(1);
                     }
                 }
@@ -273,10 +290,11 @@ mod tests {
             .chain(&second)
             .map(|write| write.version)
             .collect();
-        assert_eq!(expected, [None, Some(0), Some(1), Some(2), None]);
+        let at = |version| Some(Expected::Version(version));
+        assert_eq!(expected, [None, at(0), at(1), at(2), None]);
         versions.undo(&second);
         let mut again = [write(Action::Delete)];
         versions.expect(&mut again);
-        assert_eq!(again[0].version, Some(1), "as before the second piece");
+        assert_eq!(again[0].version, at(1), "as before the second piece");
     }
 }

@@ -10,7 +10,7 @@ use zooid_proto::path::parent;
 use zooid_subtree::delete_all;
 
 use super::Target;
-use super::batch::{Action, Batch, FOREIGN, MAX_CACHED_NODES, Write};
+use super::batch::{Action, Batch, Expected, MAX_CACHED_NODES, Write};
 use super::decision::{Existing, Policy, Resolution, TargetNode, decide};
 use crate::change::NodeLifetime;
 use crate::node::{Node, OWNER, owner_path};
@@ -29,8 +29,8 @@ impl Target {
         };
         // Not those of ancestors: that would make another client's node the link's own.
         for Write { path, .. } in &batch.writes {
-            self.versions
-                .record(path, nodes[path].as_ref().and_then(|node| node.version));
+            let version = nodes[path].as_ref().and_then(|node| node.version);
+            self.versions.record(path, version.map(Expected::Version));
         }
         let policy = Policy {
             overwrites: self.options.conflicts == ConflictPolicy::Overwrite,
@@ -141,7 +141,7 @@ impl Target {
                 if let Some(Some(node)) = nodes.get_mut(&path) {
                     node.is_foreign = true;
                 }
-                self.versions.record(&path, Some(FOREIGN));
+                self.versions.record(&path, Some(Expected::Foreign));
                 return Ok(());
             }
             (Resolution::Apply, action) => {

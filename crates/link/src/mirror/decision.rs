@@ -3,7 +3,7 @@
 use zooid_client::Acl;
 use zooid_subtree::acl::transitional;
 
-use super::batch::{Action, FOREIGN, Write};
+use super::batch::{Action, Expected, Write};
 
 /// A target node, as the preceding writes of the multi leave it.
 #[derive(Debug, Clone, Default)]
@@ -24,8 +24,8 @@ pub(super) struct TargetNode {
 impl TargetNode {
     /// Returns whether another client has written to the node.
     pub(super) fn is_foreign(&self, write: &Write) -> bool {
-        self.is_foreign
-            || !self.is_resolved && write.version.is_some() && write.version != self.version
+        let found = self.version.map(Expected::Version);
+        self.is_foreign || !self.is_resolved && write.version.is_some() && write.version != found
     }
 }
 
@@ -103,7 +103,8 @@ pub(super) fn decide(
     let node = existing.node.as_ref();
     let is_foreign = node.is_some_and(|node| node.is_foreign(write));
     // A node that the full sync left to the target is not overwritten by replayed changes either.
-    let is_kept = write.version == Some(FOREIGN) || node.is_some_and(|node| node.is_foreign);
+    let is_kept =
+        write.version == Some(Expected::Foreign) || node.is_some_and(|node| node.is_foreign);
     let wins = policy.overwrites || policy.is_replay && !is_kept;
     let may_create = wins && !policy.is_replay;
     let (resolution, kind) = match (&write.action, node) {
@@ -157,6 +158,7 @@ pub(super) fn decide(
 #[cfg(test)]
 mod tests {
     use super::ConflictKind::*;
+    use super::Expected::{Foreign, Version};
     use super::Resolution::*;
     use super::*;
     use zooid_client::{CreateMode, acl, perms};
@@ -209,22 +211,22 @@ mod tests {
             (create("new", open), leaf(), Some(Exists), [Keep, SetData, SetData, SetData]),
             (create("old", private), leaf(), Some(Exists), [Keep, SetDataAndAcl, SetDataAndAcl, SetDataAndAcl]),
             (set("new", None, None), leaf(), None, [Apply; 4]),
-            (set("new", None, Some(1)), leaf(), None, [Apply; 4]),
-            (set("old", Some(open), Some(0)), leaf(), None, [Adopt; 4]),
-            (set("new", Some(open), Some(0)), leaf(), Some(Changed), [Keep, Apply, Apply, Apply]),
-            (set("new", Some(open), Some(FOREIGN)), leaf(), Some(Changed), [Keep, Apply, Keep, Apply]),
+            (set("new", None, Some(Version(1))), leaf(), None, [Apply; 4]),
+            (set("old", Some(open), Some(Version(0))), leaf(), None, [Adopt; 4]),
+            (set("new", Some(open), Some(Version(0))), leaf(), Some(Changed), [Keep, Apply, Apply, Apply]),
+            (set("new", Some(open), Some(Foreign)), leaf(), Some(Changed), [Keep, Apply, Keep, Apply]),
             (set("new", None, None), below(false), None, [Skip; 4]),
-            (set("old", Some(private), Some(FOREIGN)), leaf(), Some(Changed), [Keep, SetDataAndAcl, Keep, SetDataAndAcl]),
-            (set("new", None, Some(0)), Existing { is_gone_from_source: true, ..leaf() }, Some(Changed), [Keep; 4]),
-            (set("new", None, Some(0)), below(false), Some(Missing), [Skip; 4]),
+            (set("old", Some(private), Some(Foreign)), leaf(), Some(Changed), [Keep, SetDataAndAcl, Keep, SetDataAndAcl]),
+            (set("new", None, Some(Version(0))), Existing { is_gone_from_source: true, ..leaf() }, Some(Changed), [Keep; 4]),
+            (set("new", None, Some(Version(0))), below(false), Some(Missing), [Skip; 4]),
             (set("new", Some(private), None), below(false), Some(Missing), [Skip, Recreate, Skip, Skip]),
             (set("new", Some(private), None), orphan(), Some(Missing), [Skip; 4]),
-            (delete(1), below(false), None, [Skip; 4]),
-            (delete(1), leaf(), None, [Apply; 4]),
-            (delete(0), leaf(), Some(Changed), [Keep, Apply, Apply, Apply]),
-            (delete(1), branch(), Some(Children), [Skip, Apply, Skip, Apply]),
-            (delete(0), branch(), Some(Children), [Keep, Apply, Skip, Apply]),
-            (delete(FOREIGN), branch(), Some(Children), [Keep, Apply, Keep, Apply]),
+            (delete(Version(1)), below(false), None, [Skip; 4]),
+            (delete(Version(1)), leaf(), None, [Apply; 4]),
+            (delete(Version(0)), leaf(), Some(Changed), [Keep, Apply, Apply, Apply]),
+            (delete(Version(1)), branch(), Some(Children), [Skip, Apply, Skip, Apply]),
+            (delete(Version(0)), branch(), Some(Children), [Keep, Apply, Skip, Apply]),
+            (delete(Foreign), branch(), Some(Children), [Keep, Apply, Keep, Apply]),
         ];
         for (write, existing, conflict, resolutions) in table {
             let policies = [(false, false), (true, false), (false, true), (true, true)];

@@ -14,7 +14,7 @@ use zooid_proto::zxid::epoch;
 use zooid_subtree::{ensure_path, read_node};
 
 use super::Target;
-use super::batch::{AclStep, Action, Batch, FOREIGN, Write};
+use super::batch::{AclStep, Action, Batch, Expected, Write};
 use super::decision::ConflictKind;
 use super::staging::StagedNodes;
 use crate::change::{Change, NodeLifetime};
@@ -178,12 +178,13 @@ impl Target {
             .iter()
             .filter(|it| it.what != DifferenceKind::Extra)
         {
-            let version = difference.there.map(|stat| stat.version);
+            let version = difference.there.map(|stat| Expected::Version(stat.version));
             self.versions.record(&difference.path, version);
         }
         for difference in foreign.iter().filter(|it| it.what != DifferenceKind::Extra) {
             self.conflict(&mut start, ConflictKind::Exists, &difference.path, false);
-            self.versions.record(&difference.path, Some(FOREIGN));
+            self.versions
+                .record(&difference.path, Some(Expected::Foreign));
         }
         let write_count = tree.nodes.count_missing() + differences.len();
         tracing::info!(
@@ -269,7 +270,8 @@ impl Target {
             differences.extend(content_differences(node.data, node.acl, &found));
             // `split_by_owner` still needs the old version of a node that differs.
             if differences.len() == before {
-                self.versions.record(&found.path, Some(found.stat.version));
+                self.versions
+                    .record(&found.path, Some(Expected::Version(found.stat.version)));
             }
         })
         .await?;
@@ -344,7 +346,7 @@ impl Target {
                 return true;
             };
             match self.versions.of(&difference.path) {
-                Some(version) => version != stat.version,
+                Some(expected) => expected != Expected::Version(stat.version),
                 None if *foreign_until == 0 => false,
                 None => difference.what == DifferenceKind::Extra || stat.czxid <= *foreign_until,
             }

@@ -14,7 +14,7 @@ use zooid_proto::reserved::CLOSED;
 use zooid_subtree::MAX_BATCH_BYTES;
 use zooid_subtree::acl::transitional;
 
-use super::batch::{AclStep, Action, Batch, FOREIGN, MAX_CONNECTION_LOSSES, MAX_OPS, Write};
+use super::batch::{AclStep, Action, Batch, Expected, MAX_CONNECTION_LOSSES, MAX_OPS, Write};
 use super::decision::ConflictKind;
 use super::{SupersededError, Target};
 use crate::clock::now_ms;
@@ -177,7 +177,13 @@ impl Target {
         let request = async move {
             let mut ops = Vec::with_capacity(batch.writes.len() + 1);
             ops.push(Op::set(&node, &state_bytes[..], Some(version)));
-            ops.extend(batch.writes.iter().map(Write::op));
+            batch
+                .writes
+                .iter()
+                .for_each(|write| write.push_ops(&mut ops));
+            // The protocol reads an expected version of -1 as any version, so check the one that follows it. Without that,
+            // this multi would be applied even after the one before it has failed.
+            ops.extend((version == -1).then(|| Op::check(&node, Some(0))));
             let result = client.multi(&ops).await.map(|_| ());
             drop(ops);
             Response {
@@ -383,12 +389,14 @@ impl Target {
             let expected = self
                 .versions
                 .of(path)
-                .filter(|version| target_wins && (self.replay_until == 0 || *version == FOREIGN));
+                .filter(|it| target_wins && (self.replay_until == 0 || *it == Expected::Foreign));
             let error = match self.client.get_acl(path).await {
                 Ok((current, _)) if current == acl => return Ok(()),
-                Ok((_, stat)) if expected.is_some_and(|version| version != stat.version) => {
+                Ok((_, stat))
+                    if expected.is_some_and(|it| it != Expected::Version(stat.version)) =>
+                {
                     self.conflict(last, ConflictKind::Changed, path, false);
-                    self.versions.record(path, Some(FOREIGN));
+                    self.versions.record(path, Some(Expected::Foreign));
                     return Ok(());
                 }
                 Ok((current, stat)) => {

@@ -28,11 +28,15 @@ pub(super) struct NodeEtag {
 }
 
 impl NodeEtag {
-    /// Matches no node.
-    const NEVER: NodeEtag = NodeEtag {
-        version: i32::MIN,
-        czxid: -2,
-    };
+    /// Returns a tag that does not match the node that has `current`. Another leader than Zooid compares only the
+    /// version, so that is about 2^31 writes away.
+    fn other_than(current: Option<NodeEtag>) -> NodeEtag {
+        let version = match current.map_or(0, |tag| tag.version) ^ i32::MIN {
+            ANY_VERSION => ANY_VERSION - 1,
+            version => version,
+        };
+        NodeEtag { version, czxid: -2 }
+    }
 
     pub(super) fn of_data(stat: &Stat) -> NodeEtag {
         NodeEtag {
@@ -148,7 +152,10 @@ impl Preconditions {
             (None | Some([EtagPattern::Any]), None, version) => {
                 Some(version.unwrap_or(ANY_VERSION))
             }
-            (Some([EtagPattern::Version(version)]), None, None) => Some(*version),
+            (Some([EtagPattern::Version(version)]), None, None) => {
+                // In a request, -1 would match every version.
+                Some(*version).filter(|version| *version != ANY_VERSION)
+            }
             _ => None,
         }
     }
@@ -174,12 +181,11 @@ impl Preconditions {
             context.submit(OpCode::Sync, &sync).await?;
             // Not through the session: a client may have the right to write a node that it cannot read.
             let stat = (context.api.server.shared.tree.read().get(path)).map(|node| node.stat());
-            let matched = stat
-                .as_ref()
-                .map(&tag_of)
-                .filter(|tag| self.passes_if_match(*tag) && self.passes_if_none_match(*tag));
+            let current = stat.as_ref().map(&tag_of);
+            let matched =
+                current.filter(|tag| self.passes_if_match(*tag) && self.passes_if_none_match(*tag));
             // A mismatch is sent too, so that NoNode and NoAuth take precedence and the reply reveals nothing.
-            let NodeEtag { version, czxid } = matched.unwrap_or(NodeEtag::NEVER);
+            let NodeEtag { version, czxid } = matched.unwrap_or(NodeEtag::other_than(current));
             let request = CzxidGuardedWrite {
                 request: request(version),
                 czxid,
@@ -228,7 +234,7 @@ fn patterns(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<EtagPat
 }
 
 fn parse(line: &str) -> Option<Vec<EtagPattern>> {
-    let version = |text: &str| text.parse().ok().filter(|version| *version >= 0);
+    let version = |text: &str| text.parse().ok();
     let mut rest = line.trim();
     if rest == "*" {
         return Some(vec![EtagPattern::Any]);
@@ -269,7 +275,8 @@ mod tests {
             EtagPattern::Version(3),
         ];
         assert_eq!(parse(r#""a,b" ,, W/"1@0x2","3","#).unwrap(), expected);
-        for wrong in ["", ",", "three", "-1", "\"a", r#""a" "b""#, r#"*, "a""#] {
+        assert_eq!(parse("-2").unwrap(), [EtagPattern::Version(-2)]);
+        for wrong in ["", ",", "three", "-", "\"a", r#""a" "b""#, r#"*, "a""#] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
     }

@@ -43,7 +43,7 @@ type OptionalNode = Option<GetDataResponse<'static>>;
 /// The state that a long poll waits for the node to leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LongPollBaseline {
-    /// Its version; -1 is that of a node that does not exist.
+    /// Its version, which is negative after a wrap. A node that does not exist also counts as -1.
     Version(i32),
     /// Its `mzxid`, which no other state of a node at this path shares.
     Set(i64),
@@ -52,7 +52,7 @@ enum LongPollBaseline {
 impl LongPollBaseline {
     fn read(text: &str) -> Result<LongPollBaseline, Problem> {
         let text = text.trim();
-        let version = text.parse().ok().filter(|version| *version >= -1);
+        let version = text.parse().ok();
         let known = parse_id(text)
             .map(LongPollBaseline::Set)
             .or(version.map(LongPollBaseline::Version));
@@ -313,9 +313,10 @@ mod tests {
         let read =
             |text| LongPollBaseline::read(text).map_err(|problem| problem.detail().to_owned());
         assert_eq!(read("-1"), Ok(LongPollBaseline::Version(-1)));
+        assert_eq!(read("-2"), Ok(LongPollBaseline::Version(-2)));
         assert_eq!(read(" 3"), Ok(LongPollBaseline::Version(3)));
         assert_eq!(read("0x1a"), Ok(LongPollBaseline::Set(26)));
-        for text in ["", "-2", "0x", "1a", "99999999999"] {
+        for text in ["", "-", "0x", "1a", "99999999999"] {
             assert!(read(text).is_err_and(|why| why.contains("0x1a")), "{text}");
         }
         let found = |mzxid| {
