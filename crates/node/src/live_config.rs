@@ -4,22 +4,64 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use zooid_config::Config;
 
-/// The number of different configurations that one process can load. Readers hold plain references,
-/// so none is freed. Each takes a few kilobytes.
-const MAX_CONFIGS: usize = 1024;
+/// The size of the first chunk, and the number of recent configurations that a new one is compared with. That
+/// comparison holds the tree's lock.
+const RECENT_CONFIGS: usize = 1024;
 
 /// The configuration of the last reload.
+///
+/// Readers hold plain references, as the released accessors do, so no configuration is freed. Each different one
+/// takes a few kilobytes.
 pub struct LiveConfig {
-    configs: Box<[OnceLock<Box<Config>>]>,
+    configs: Chunk,
+    /// The number of slots that have been handed out.
+    reserved: AtomicUsize,
     /// An index into `configs`. It is out of bounds before the first reload.
     current: AtomicUsize,
     access_version: AtomicU64,
 }
 
+/// Slots that never move. Each chunk has twice as many as the one before it.
+struct Chunk {
+    slots: Box<[OnceLock<Box<Config>>]>,
+    next: OnceLock<Box<Chunk>>,
+}
+
+impl Chunk {
+    fn new(slots: usize) -> Chunk {
+        Chunk {
+            slots: (0..slots).map(|_| OnceLock::new()).collect(),
+            next: OnceLock::new(),
+        }
+    }
+
+    #[inline]
+    fn get(&self, mut index: usize) -> Option<&Config> {
+        let mut chunk = self;
+        while index >= chunk.slots.len() {
+            index -= chunk.slots.len();
+            chunk = chunk.next.get()?;
+        }
+        chunk.slots[index].get().map(|config| &**config)
+    }
+
+    fn store(&self, index: usize, config: &Config) {
+        let slots = self.slots.len();
+        match self.slots.get(index) {
+            Some(slot) => _ = slot.get_or_init(|| Box::new(config.clone())),
+            None => {
+                let next = self.next.get_or_init(|| Box::new(Chunk::new(2 * slots)));
+                next.store(index - slots, config);
+            }
+        }
+    }
+}
+
 impl Default for LiveConfig {
     fn default() -> LiveConfig {
         LiveConfig {
-            configs: (0..MAX_CONFIGS).map(|_| OnceLock::new()).collect(),
+            configs: Chunk::new(RECENT_CONFIGS),
+            reserved: AtomicUsize::new(0),
             current: AtomicUsize::new(usize::MAX),
             access_version: AtomicU64::new(0),
         }
@@ -34,15 +76,19 @@ impl LiveConfig {
     /// Returns `None` before the first reload.
     #[inline]
     pub fn get(&self) -> Option<&Config> {
-        let slot = self.configs.get(self.current.load(Ordering::Acquire))?;
-        slot.get().map(|config| &**config)
+        self.configs.get(self.current.load(Ordering::Acquire))
     }
 
-    /// Stores a configuration without publishing it. Returns `None` if there is no room.
-    pub fn reserve(&self, config: &Config) -> Option<ConfigSlot> {
-        let mut slots = self.configs.iter();
-        let index = slots.position(|it| **it.get_or_init(|| Box::new(config.clone())) == *config);
-        index.map(ConfigSlot)
+    /// Stores a configuration without publishing it, unless a recent one is equal.
+    pub(crate) fn store(&self, config: &Config) -> ConfigSlot {
+        let reserved = self.reserved.load(Ordering::Relaxed);
+        let mut recent = (0..reserved).rev().take(RECENT_CONFIGS);
+        let known = recent.find(|index| self.configs.get(*index) == Some(config));
+        ConfigSlot(known.unwrap_or_else(|| {
+            let index = self.reserved.fetch_add(1, Ordering::Relaxed);
+            self.configs.store(index, config);
+            index
+        }))
     }
 
     /// Makes all settings of a configuration visible at once.
@@ -66,15 +112,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_new_configuration_takes_room() {
+    fn there_is_always_room_and_only_a_new_configuration_takes_it() {
         let (live, mut config) = (LiveConfig::default(), Config::default_standalone());
-        let mut reserve = |number: usize| {
+        let mut store = |number: usize| {
             config.initial_text = number.to_string();
-            live.reserve(&config)
+            live.store(&config)
         };
-        assert!((0..MAX_CONFIGS).all(|number| reserve(number).is_some()));
-        assert!(reserve(MAX_CONFIGS).is_none() && live.get().is_none());
-        live.publish(reserve(7).unwrap());
-        assert_eq!(live.get().unwrap().initial_text, "7");
+        // These fill the first two chunks, and begin the third.
+        let count = 3 * RECENT_CONFIGS + 1;
+        let slots: Vec<ConfigSlot> = (0..count).map(&mut store).collect();
+        assert!(live.get().is_none());
+        assert_eq!(store(count - 7).0, slots[count - 7].0);
+        for (number, slot) in slots.into_iter().enumerate() {
+            live.publish(slot);
+            assert_eq!(live.get().unwrap().initial_text, number.to_string());
+        }
     }
 }

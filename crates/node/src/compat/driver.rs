@@ -1,6 +1,7 @@
 //! Adapts the released methods with which a program drives a member, its disk and its connections.
 
 use crate::disk::{Disk, DiskJob};
+use crate::live_config::{ConfigSlot, LiveConfig};
 use crate::member::{Member, MemberOutput};
 use crate::transfer::IncomingSnapshot;
 use crate::{ClockReading, Conn, ServerState, Settings, reply};
@@ -69,5 +70,12 @@ impl ServerState {
     pub fn settings(&self) -> &Settings {
         let reloaded = self.live_config.get();
         reloaded.map_or(&self.settings, |config| &config.settings)
+    }
+}
+
+impl LiveConfig {
+    /// Stores a configuration without publishing it. There is always room, so the result is never `None`.
+    pub fn reserve(&self, config: &zooid_config::Config) -> Option<ConfigSlot> {
+        Some(self.store(config))
     }
 }

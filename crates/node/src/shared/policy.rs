@@ -178,13 +178,7 @@ fn apply(
     policy: &Policy,
 ) -> Result<(), PolicyConflict> {
     let applied = member.apply(policy);
-    let slot = shared
-        .live_config
-        .reserve(&member.config)
-        .ok_or_else(|| PolicyConflict {
-            why: "it has loaded too many different configurations, and needs a restart".to_owned(),
-            concerns_access: true,
-        })?;
+    let slot = shared.live_config.store(&member.config);
     shared.live_config.publish(slot);
     let extensions = parse_extensions(&member.config);
     (shared.sessions.passwords).set_enabled(has_secret_passwords(&extensions));

@@ -72,8 +72,6 @@ impl Request<'_> {
         let reloaded = member.reload(text.as_deref(), sources, policy, only.as_ref());
         let (next, reloaded) = reloaded.map_err(|error| error.to_string())?;
         self.check_changes(&reloaded, &keys)?;
-        let slot = server.shared.live_config.reserve(&next.config);
-        slot.ok_or("this server has loaded too many different configurations: restart it")?;
 
         let [old_users, users] =
             [member, &next].map(|it| edits::user_names(&it.sources, &it.config.sasl, policy));
