@@ -32,6 +32,8 @@ pub struct Extensions {
     pub failure_timeout_ms: u64,
     /// Whether new sessions get passwords that only the members can derive.
     pub(crate) has_secret_passwords: bool,
+    /// The zxid counter at which this member, as the leader, ends its epoch.
+    pub(crate) last_counter: u32,
     /// A leader hands over to a member with a higher one.
     pub(crate) leader_priority: u32,
     /// Whether a member confirms every read with a quorum.
@@ -74,6 +76,7 @@ impl Extensions {
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
             has_secret_passwords: has_secret_passwords(v),
+            last_counter: last_counter(v),
             leader_priority: leader_priority(v),
             linearizable_reads: v.bool(Key::LinearizableReads),
             max_tree_bytes: max_tree_bytes(v),
@@ -119,6 +122,12 @@ fn has_secret_passwords(v: &mut Values) -> bool {
     let is_bool = |text: &str| strict_bool(text).is_some();
     only(v, Key::SecretPasswords, is_bool, "expected true or false");
     v.bool(Key::SecretPasswords)
+}
+
+/// Java starts the counter at the low 32 bits of the value. Readers of the log would take that jump for missing
+/// transactions, so the epoch ends early instead. It always has room for one transaction.
+fn last_counter(v: &mut Values) -> u32 {
+    (u32::MAX - v.long(Key::InitialZxid) as u32).max(2)
 }
 
 fn leader_priority(v: &mut Values) -> u32 {

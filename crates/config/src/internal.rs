@@ -54,6 +54,10 @@ pub fn conditional_commit(extensions: &crate::Extensions) -> bool {
     extensions.conditional_commit
 }
 
+pub fn last_counter(extensions: &crate::Extensions) -> u32 {
+    extensions.last_counter
+}
+
 pub fn leader_priority(extensions: &crate::Extensions) -> u32 {
     extensions.leader_priority
 }

@@ -237,7 +237,7 @@ keys! {
         LeaderNodelay, "leader.nodelay", CommandLine, OnlyIf("true"), "true", "", NoEffect("small packets are always sent at once"), "TCP_NODELAY on the leader's side.";
         FollowerNodelay, "follower.nodelay", CommandLine, OnlyIf("true"), "true", "", NoEffect("small packets are always sent at once"), "TCP_NODELAY on the learner's side.";
         ForceSnapshotSync, "forceSnapshotSync", Property, Bool, "false", "", Honoured, "Always synchronises members with a snapshot.";
-        InitialZxid, "testingonly.initialZxid", Property, DecimalLong, "", "", NoEffect("the zxid counter of an epoch starts at 1; only Apache ZooKeeper's own tests use this key"), "Initial zxid of an epoch. For tests.";
+        InitialZxid, "testingonly.initialZxid", Property, DecimalLong, "", "", Honoured, "For tests of the zxid rollover: each epoch that this member leads ends as early as if its counter had started at this value. The zxids still start at 1.";
         + ConditionalCommit, "conditionalCommit", Property, Bool, "true", "", Honoured, "While this member leads, lets a follower apply a write as soon as both have logged it. If false, a write through a follower takes one more round trip, and reads without `sync` are as fresh as on Apache ZooKeeper. Only in Zooid.";
         + LeaderPriority, "leaderPriority", Property, StrictInt, "0", "0 or more", Honoured, "The leader hands over to a voter with a higher value, once that has been healthy for 30 s. Requires fastFailover. Only in Zooid.";
     }

@@ -113,6 +113,8 @@ pub(crate) struct PeerContext {
     pub(crate) masters: MasterRotation,
     /// The implementation that this peer imitates in simulations.
     pub(crate) model: ImplementationModel,
+    /// The zxid counter that ends an epoch instead of being assigned. Only tests lower it.
+    pub(crate) last_counter: u32,
     /// The number of nodes in the state, or `u64::MAX` until the driver reports it.
     pub(crate) state_nodes: u64,
     /// Measurements that the driver has not collected yet.
@@ -165,6 +167,7 @@ impl PeerContext {
             yielded_epoch: 0,
             masters: MasterRotation::default(),
             model: ImplementationModel::default(),
+            last_counter: u32::MAX,
             state_nodes: u64::MAX,
             samples: Vec::new(),
             diffs_sent: 0,

@@ -40,6 +40,10 @@ pub fn set_policy_version(peer: &mut Peer, version: i64) -> bool {
     peer.set_policy_version(version)
 }
 
+pub fn set_last_counter(peer: &mut Peer, counter: u32) {
+    peer.set_last_counter(counter)
+}
+
 pub fn set_priority(peer: &mut Peer, priority: u32) {
     peer.set_priority(priority)
 }

@@ -68,9 +68,6 @@ pub(crate) enum JavaQuirk {
 pub(crate) struct ImplementationModel {
     #[cfg(feature = "mutations")]
     pub(crate) java: Option<JavaRelease>,
-    /// Overrides the counter at which an epoch is exhausted.
-    #[cfg(feature = "mutations")]
-    pub(crate) last_counter: Option<u32>,
 }
 
 #[cfg(feature = "mutations")]
@@ -82,21 +79,11 @@ impl ImplementationModel {
             Some(JavaRelease::V3_9) => quirk != JavaQuirk::LogsWholeDiff,
         }
     }
-
-    /// The zxid counter that ends an epoch instead of being assigned.
-    pub(crate) fn last_counter(self) -> u32 {
-        self.last_counter.unwrap_or(u32::MAX)
-    }
 }
 
 #[cfg(not(feature = "mutations"))]
 impl ImplementationModel {
     pub(crate) fn has(self, _: JavaQuirk) -> bool {
         false
-    }
-
-    /// The zxid counter that ends an epoch instead of being assigned.
-    pub(crate) fn last_counter(self) -> u32 {
-        u32::MAX
     }
 }

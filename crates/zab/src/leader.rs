@@ -399,7 +399,7 @@ impl Leader {
             core.fatal(why);
             return;
         }
-        if counter(zxid) == core.model.last_counter() {
+        if counter(zxid) == core.last_counter {
             // The last counter value of an epoch is never assigned (ZOOKEEPER-1277).
             core.leave(NextRole::Look, "the zxids of this epoch are exhausted");
             return;

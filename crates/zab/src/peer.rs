@@ -191,7 +191,11 @@ impl Peer {
     /// Makes this leader's epochs end at `counter` instead of 2^32 - 1, for simulations.
     #[cfg(feature = "mutations")]
     pub fn end_epochs_at(&mut self, counter: u32) {
-        self.core.model.last_counter = Some(counter);
+        self.set_last_counter(counter);
+    }
+
+    pub(crate) fn set_last_counter(&mut self, counter: u32) {
+        self.core.last_counter = counter;
     }
 
     /// Handles one input at time `now` (ms, monotonic).

@@ -384,6 +384,8 @@ impl CoreDependencies<'_> {
         let mut peer = Peer::with_options(boot, &options, now.mono_ms as u64);
         let is_offered = zooid_config::internal::conditional_commit(extensions);
         zooid_zab::internal::set_conditional_commit(&mut peer, is_offered);
+        let last_counter = zooid_config::internal::last_counter(extensions);
+        zooid_zab::internal::set_last_counter(&mut peer, last_counter);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
         let seen = runner.status.clone();
