@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 from kazoo.security import make_acl, make_digest_acl
 
+from harness import aged
 from harness.ensemble import TICK_MS, Ensemble
 from harness.expect import Failure, eventually, note, require, same
 from harness.server import Server
@@ -437,3 +438,18 @@ def test_ensemble_reads_its_writes_and_reports_quorum_loss(folder: str) -> None:
         eventually(lambda: node(three[0], "GET", "/m0").status == 503, "a member without a quorum says so")
         refused = node(three[0], "PUT", "/m0", b"x")
         same((refused.status, refused.headers["Retry-After"]), (503, "1"))
+
+
+def test_conditions_and_long_polls_take_wrapped_versions(folder):
+    server = Server(folder, admin=True)
+    aged.write_aged(server.data, epochs=1)
+    with server:
+        wait_for_http(server)
+        for path in ("/app/hot", "/app/hotter"):
+            for number in range(aged.ROUNDS):
+                version = aged.wrapped(aged.VERSIONED[path].version + number)
+                for stale in {aged.wrapped(version - 1), -1, -(2**31)} - {version}:
+                    same(node(server, "PUT", path, b"lost", If_Match=f'"{stale}"').status, 412, f"{stale} at {version}")
+                same(node(server, "PUT", path, b"new", If_Match=f'"{version}"').status, 200, f"a write at {version}")
+                reply = server.request("GET", f"/v1/nodes{path}?wait={version}&timeout=600")
+                same(reply.json["stat"]["version"], aged.wrapped(version + 1), "the long poll")

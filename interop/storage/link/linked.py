@@ -78,16 +78,17 @@ class Link(Process):
     """`zooid link run`, which may be killed and started again."""
 
     def __init__(self, name: str, source: Ensemble, target: Ensemble, maps: list[str], folder: str, *words: str,
-                 from_user: str | None = "super") -> None:
+                 from_user: str | None = "super", to_user: str = "super") -> None:
         super().__init__(os.path.join(folder, f"link-{name}"))
         os.makedirs(self.folder, exist_ok=True)
         self.name, self.source, self.target, self.from_user = name, source, target, from_user
+        self.to_user = to_user
         self.words = [word for each in maps for word in ("--map", each)] + list(words)
         self.start()
 
     def ends(self) -> list[str]:
         login = ["--from-user", self.from_user] if self.from_user else []
-        return ["--from", admin_addresses(self.source), *login, "--to", self.target.connect_string, "--auth", f"digest:super:{PASSWORD}"]
+        return ["--from", admin_addresses(self.source), *login, "--to", self.target.connect_string, "--auth", f"digest:{self.to_user}:{PASSWORD}"]
 
     def start(self) -> None:
         self.launch([ZOOID, "link", "run", "--name", self.name, *self.ends(), *self.words], env=environment(), process_group=0)
