@@ -403,7 +403,7 @@ impl Target {
             {
                 return Err(error.clone().into());
             } else {
-                tracing::warn!(%failure, "sequence counter is behind the source's");
+                tracing::warn!(%failure, "sequence counter is behind the source's; remove the cause, then restart the link");
                 if self.stuck_counters.len() < MAX_CACHED_NODES {
                     let key = self.hasher.hash_one(&failure.path);
                     self.stuck_counters.insert(key);
