@@ -14,7 +14,6 @@
 
 pub mod acl;
 pub mod copy;
-mod counter_jump;
 mod create;
 pub mod delete;
 pub mod diff;

@@ -7,17 +7,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use zooid_client::internal::expecting_denial;
 use zooid_client::{Client, Error, ErrorCode, Stat};
 use zooid_proto::path::{name, parent};
 
-use crate::counter_jump;
 use crate::read::{MAX_IN_FLIGHT, NodeReadResult, ReadFields, read_nodes};
-pub use crate::write::STEP_NODE;
-use crate::write::{BatchWriter, Status};
+use crate::write::{BatchWriter, Status, commit, jump_writes};
+pub use crate::write::{MAX_STEPS, STEP_NODE};
 
-/// The furthest that one counter is raised in steps, each of which creates and deletes a child. Steps are needed
-/// without ADMIN permission on the node, or under a leader that cannot raise a counter in one transaction.
-pub const MAX_STEPS: u32 = 1_000_000;
 /// The length of a sequence suffix.
 const SEQUENCE_DIGITS: usize = 10;
 
@@ -184,9 +181,12 @@ pub(crate) async fn check_distant_raise(
     if required.saturating_sub(current) <= MAX_STEPS {
         return Ok(None);
     }
-    let code = counter_jump::probe(client, path, required).await?;
-    let code = code.filter(|code| *code != ErrorCode::NoNode.code());
-    Ok(code.map(|code| {
+    // A leader that permits the jump rejects it only because no ordinary step precedes it.
+    let [_, _, jump, _] = jump_writes(path, required);
+    let rejected = commit(&expecting_denial(client), vec![&jump]).await?;
+    let harmless = [ErrorCode::BadArguments, ErrorCode::NoNode].map(ErrorCode::code);
+    let rejected = rejected.filter(|(_, code)| !harmless.contains(code));
+    Ok(rejected.map(|(_, code)| {
         let (op, path) = ("Multi", path.to_owned());
         let counters = (current, required);
         CounterFailure::new(path.clone(), counters, Error::Refused { op, path, code })

@@ -4,12 +4,12 @@ use std::collections::{HashSet, VecDeque};
 use std::mem::take;
 
 use futures_util::future::join_all;
+use zooid_client::internal::expecting_denial;
 use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Op, acl};
+use zooid_proto::internal::counter_jump_acl;
 
-use crate::counter_jump;
 use crate::path::{ancestors, child};
 use crate::read::MAX_IN_FLIGHT;
-use crate::sequence::MAX_STEPS;
 
 /// The maximum number of operations in one transaction.
 pub const MAX_BATCH_OPS: usize = 1000;
@@ -17,6 +17,9 @@ pub const MAX_BATCH_OPS: usize = 1000;
 pub const MAX_BATCH_BYTES: usize = 512 << 10;
 /// The child that is created and deleted to advance its parent's sequence counter.
 pub const STEP_NODE: &str = "zooid-sequence-step";
+/// The furthest that one counter is raised in steps, each of which creates and deletes a child. Steps are needed
+/// without ADMIN permission on the node, or under a leader that cannot raise a counter in one transaction.
+pub const MAX_STEPS: u32 = 1_000_000;
 /// An upper bound for the encoding overhead of one operation or ACL entry.
 const OVERHEAD_BYTES: usize = 64;
 /// After this many rejections in one batch, the remaining writes are sent one at a time.
@@ -118,6 +121,23 @@ impl Write {
 
 fn step_size(path: &str) -> usize {
     2 * (path.len() + STEP_NODE.len() + OVERHEAD_BYTES)
+}
+
+/// Returns the transaction after which the next sequential child of `path` gets at least the number `next`. It needs
+/// ADMIN permission. The value is absolute, so two clients that raise one counter at once do not add their jumps.
+pub(crate) fn jump_writes(path: &str, next: u32) -> [Write; 4] {
+    let create = |acl| Write::Create {
+        path: child(path, STEP_NODE),
+        data: Some(Vec::new()),
+        acl,
+        mode: CreateMode::Persistent,
+    };
+    let delete = Write::Delete {
+        path: child(path, STEP_NODE),
+        version: None,
+    };
+    let (step, jump) = (create(acl::open().to_vec()), create(counter_jump_acl(next)));
+    [step, delete.clone(), jump, delete]
 }
 
 /// The result of one write.
@@ -355,13 +375,14 @@ impl<T> BatchWriter<T> {
         steps: u32,
         next: u32,
     ) -> Result<Status, Error> {
-        match counter_jump::send(&self.client, write.path(), next).await? {
+        let writes = jump_writes(write.path(), next);
+        match commit(&expecting_denial(&self.client), writes.iter().collect()).await? {
             None => {
                 self.transactions += 1;
                 Ok(Status::Applied)
             }
             Some(_) if steps <= MAX_STEPS => self.raise_in_chunks(write.path(), steps).await,
-            Some(code) => Ok(self.reject(write, code)),
+            Some((_, code)) => Ok(self.reject(write, code)),
         }
     }
 

@@ -3,7 +3,6 @@
 use zooid_client::{Client, Error, Stat};
 
 use super::{CopyOptions, SourceCounters, check_destination, copy, create};
-use crate::counter_jump;
 use crate::delete::{DeleteOptions, delete_subtree};
 use crate::export::Entry;
 use crate::path::{absolute, is_within, relative};
@@ -12,7 +11,7 @@ use crate::sequence::{CounterFailure, MAX_STEPS, check_distant_raise, next_numbe
 use crate::source::Source;
 use crate::tracker::{OperationError, Problem, ProgressTracker};
 use crate::walk::Walker;
-use crate::write::{MAX_BATCH_BYTES, MAX_BATCH_OPS, Write, commit};
+use crate::write::{MAX_BATCH_BYTES, MAX_BATCH_OPS, Write, commit, jump_writes};
 
 /// The state of a move that takes several transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +102,7 @@ async fn move_atomically(
         counters.add(&destination, &entry);
         // No later steps could make up for a rejected jump, so it is part of the move.
         if next.saturating_sub(current) > MAX_STEPS {
-            for write in counter_jump::writes(&destination, next) {
+            for write in jump_writes(&destination, next) {
                 bytes += write.size();
                 jumps.push((write, (path.clone(), (current, next))));
             }
