@@ -24,7 +24,7 @@ use zooid_proto::reserved::{CLOSED, ID, LINKS};
 use zooid_subtree::sequence::{CounterFailure, CounterFailureCause, Counters};
 
 use crate::acls::AclPolicy;
-use crate::counters::{CounterGapPolicy, LaggingSequenceCounter, bounds, find_low};
+use crate::counters::{CounterGapPolicy, bounds};
 use crate::fence;
 use crate::handover::{
     CleanupReport, check_target_fences, delete_ephemerals, end_link, scan_target,
@@ -175,7 +175,7 @@ impl Switchover<'_> {
         let plan = async {
             self.check(&link, &options).await?;
             let mut verifier = self.compare(&options).await?;
-            let low = self.low_counters(&mut verifier, &options).await?;
+            let low = verifier.low_counters().await?;
             gaps.check_ahead(self.target, &low).await?;
             let pass = self.converge(&mut verifier).await?;
             let ephemerals = verifier.fingerprints.ephemerals.len();
@@ -433,7 +433,7 @@ impl Switchover<'_> {
         self.check(link, options).await?;
         let mut verifier = self.compare(options).await?;
         // The link normally keeps the counters current. If it has not, raise them before the outage.
-        let low = self.low_counters(&mut verifier, options).await?;
+        let low = verifier.low_counters().await?;
         // A target that is still fenced takes its counters only after the commit point, too late for a refusal.
         gaps.check_ahead(self.target, &low).await?;
         let (fenced_counters, failed_counters): (Vec<_>, _) = raise(bounds(&low), self.target).await?.into_iter().partition(|failure| {
@@ -471,7 +471,7 @@ impl Switchover<'_> {
                 report.unsettled
             );
         }
-        let mut counters = bounds(&self.low_counters(&mut verifier, options).await?);
+        let mut counters = bounds(&verifier.low_counters().await?);
         for failure in fenced_counters {
             counters.require(&failure.path, failure.required);
         }
@@ -482,21 +482,6 @@ impl Switchover<'_> {
             failed_counters,
         };
         Ok((fenced, verifier))
-    }
-
-    /// Returns the counters, among those received since the last call, that are too low in the target.
-    async fn low_counters(
-        &self,
-        verifier: &mut Verifier<'_>,
-        options: &TargetOptions,
-    ) -> anyhow::Result<Vec<LaggingSequenceCounter>> {
-        let wanted = verifier
-            .source
-            .take_counters()
-            .into_target_paths(&options.map);
-        let mut low = find_low(self.target, &wanted).await?;
-        low.retain(|it| !(it.is_childless && verifier.fingerprints.containers.contains(&it.path)));
-        Ok(low)
     }
 
     /// Commits and completes the switchover. Each step is idempotent.
@@ -560,7 +545,7 @@ impl Switchover<'_> {
                 let fenced = FencedState {
                     since: None,
                     ephemerals,
-                    counters: bounds(&self.low_counters(&mut verifier.await?, options).await?),
+                    counters: bounds(&verifier.await?.low_counters().await?),
                     failed_counters: Vec::new(),
                 };
                 self.finish(options, fenced).await

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use zooid_client::Client;
 use zooid_model::link::{cursor_covers, cursor_text, cursor_zxid};
 
+use crate::counters::{LaggingSequenceCounter, find_low};
 use crate::difference::Difference;
 use crate::fingerprints::{Digests, Fingerprints};
 use crate::map::PathMap;
@@ -134,6 +135,14 @@ impl<'a> Verifier<'a> {
             scan_end,
             changed: BTreeSet::new(),
         })
+    }
+
+    /// Returns the counters, among those received since the last call, that are too low in the target.
+    pub(crate) async fn low_counters(&mut self) -> anyhow::Result<Vec<LaggingSequenceCounter>> {
+        let wanted = self.source.take_counters().into_target_paths(&self.map);
+        let mut low = find_low(self.target, &wanted).await?;
+        low.retain(|it| !(it.is_childless && self.fingerprints.containers.contains(&it.path)));
+        Ok(low)
     }
 
     /// Reads the whole target, and compares it with the source side.
