@@ -55,10 +55,14 @@ impl SourceCounters {
 }
 
 /// A target node whose counter is too low.
-pub(crate) struct LaggingSequenceCounter {
-    pub(crate) path: String,
-    pub(crate) current: u32,
-    pub(crate) required: u32,
+#[derive(Debug)]
+pub struct LaggingSequenceCounter {
+    /// The path in the target.
+    pub path: String,
+    /// The target's counter.
+    pub current: u32,
+    /// The source's counter.
+    pub required: u32,
     /// Raising the counter of a childless container makes the server delete it.
     pub(crate) is_childless: bool,
 }

@@ -1,8 +1,12 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
-use crate::switchover::{Plan, Switchover, SwitchoverError, SwitchoverResult};
+use zooid_client::Client;
 
-pub use crate::counters::{CounterGapError, CounterGapPolicy};
+use crate::switchover::{Plan, Switchover, SwitchoverError, SwitchoverResult};
+use crate::verify::Report;
+use crate::{Progress, SourceEndpoints};
+
+pub use crate::counters::{CounterGapError, CounterGapPolicy, LaggingSequenceCounter};
 
 pub async fn dry_run_switchover(
     switchover: &Switchover<'_>,
@@ -17,4 +21,13 @@ pub async fn run_switchover(
     stop: impl Future<Output = ()>,
 ) -> Result<SwitchoverResult, SwitchoverError> {
     switchover.run_with(gaps, stop).await
+}
+
+pub async fn verify_with_counters(
+    members: &SourceEndpoints,
+    target: &Client,
+    name: &str,
+    progress: &dyn Fn(Progress),
+) -> anyhow::Result<(Report, Vec<LaggingSequenceCounter>)> {
+    crate::verify::verify_with_counters(members, target, name, progress).await
 }

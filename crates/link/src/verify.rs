@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use zooid_client::Client;
 use zooid_model::link::{cursor_covers, cursor_text, cursor_zxid};
+use zooid_subtree::sequence::MAX_STEPS;
 
 use crate::counters::{LaggingSequenceCounter, find_low};
 use crate::difference::Difference;
@@ -65,11 +66,34 @@ pub async fn verify(
     name: &str,
     progress: &dyn Fn(Progress),
 ) -> anyhow::Result<Report> {
+    Ok(compare_trees(members, target, name, progress).await?.0)
+}
+
+/// Like [`verify`], and also returns the counters that are too far behind for the link's usual delay to explain.
+pub(crate) async fn verify_with_counters(
+    members: &SourceEndpoints,
+    target: &Client,
+    name: &str,
+    progress: &dyn Fn(Progress),
+) -> anyhow::Result<(Report, Vec<LaggingSequenceCounter>)> {
+    let (report, mut verifier) = compare_trees(members, target, name, progress).await?;
+    let mut low = verifier.low_counters().await?;
+    low.retain(|it| it.required - it.current > MAX_STEPS);
+    low.sort_by(|one, other| one.path.cmp(&other.path));
+    Ok((report, low))
+}
+
+async fn compare_trees<'a>(
+    members: &SourceEndpoints,
+    target: &'a Client,
+    name: &str,
+    progress: Reporter<'a>,
+) -> anyhow::Result<(Report, Verifier<'a>)> {
     let options = TargetOptions::from_state(name, &status::read(target, name).await?.state)?;
     let mut verifier = Verifier::scan(members, target, options, progress).await?;
     let mut report = verifier.compare_all().await?;
     report.digests = verifier.fingerprints.digests();
-    Ok(report)
+    Ok((report, verifier))
 }
 
 /// A comparison that can be continued as the source changes.

@@ -10,7 +10,7 @@ from harness import aged
 from harness.expect import eventually, require, same
 from storage.changes.follower import PASSWORD, SUPER
 
-from .linked import Link, differences, new_ensemble, superuser, tree
+from .linked import Link, differences, new_ensemble, superuser, tree, zooid
 
 PROTECTED = ((31, "digest", SUPER), (1, "world", "anyone"))
 
@@ -65,6 +65,9 @@ def test_switchover_refuses_to_restart_sequence_numbers(kind, folder):
     is_java = kind == "j"
     link = Link("one", source, target, ["/app"], folder, "--acl", "world:anyone:cdrw", to_user="super" if is_java else "linker")
     link.copied()
+    verified = zooid("link", "verify", "--name", "one", *link.ends())
+    same(verified.returncode, 0, "the exit code of verify")
+    require(f"/app/queue is 3 in the target and {aged.NEXT_ITEM} in the source" in verified.stderr, verified.stderr)
     ends = ("--from-clients", source.connect_string)
     for words in (["--dry-run"], []):
         said = link.refusal("switch", *ends, *words)

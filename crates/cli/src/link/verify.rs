@@ -3,13 +3,14 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use zooid_link::verify::{Report, verify};
+use zooid_link::internal::{LaggingSequenceCounter, verify_with_counters};
+use zooid_link::verify::Report;
 use zooid_options::SourceArgs;
 
 use super::print::{MAX_LISTED, ProgressPrinter, report};
 use super::{TargetArgs, exit_code, with_session};
 use crate::executor;
-use crate::output::print;
+use crate::output::{print, print_error};
 use crate::text::shown;
 
 /// The number of bytes of a digest that are printed.
@@ -39,13 +40,32 @@ pub(super) struct VerifyArgs {
 
 pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let (members, connection) = (args.source.resolve()?.into(), args.target.resolve()?);
-    let result = executor::block_on(with_session("target", &connection, async |target| {
-        let printer = ProgressPrinter::new();
-        verify(&members, target, &args.name, &|step| printer.print(step)).await
-    }))??;
+    let (result, counters) =
+        executor::block_on(with_session("target", &connection, async |target| {
+            let printer = ProgressPrinter::new();
+            verify_with_counters(&members, target, &args.name, &|step| printer.print(step)).await
+        }))??;
     let limit = if args.all { usize::MAX } else { MAX_LISTED };
+    warn_about_counters(&counters, limit);
     print(&(digests(&result) + &report(&result, limit)))?;
     Ok(exit_code(result.is_equal()))
+}
+
+fn warn_about_counters(counters: &[LaggingSequenceCounter], limit: usize) {
+    for counter in counters.iter().take(limit) {
+        print_error(&format!(
+            "zooid: warning: the sequence counter of {} is {} in the target and {} in the source",
+            shown(&counter.path),
+            counter.current,
+            counter.required
+        ));
+    }
+    if !counters.is_empty() {
+        print_error(
+            "zooid: warning: a promotion could repeat sequence numbers. Remove the cause that the link has logged, \
+             restart the link, and create a child of each such node in the source",
+        );
+    }
 }
 
 fn digests(report: &Report) -> String {
