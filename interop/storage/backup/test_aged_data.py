@@ -51,7 +51,12 @@ def test_backup_across_the_wrap(wrapped, folder):
             same(aged.next_item(client, "/app/queue"), aged.NEXT_ITEM + index + 1, "the next number")
 
     zooid("cli", "--server", server.connect_string, "deleteall", "/app/queue")
-    place.run("restore", "--at", hex(rounds[-1].last_zxid), "--into", server.connect_string, "--path", "/app/queue")
+    restore = ("restore", "--at", hex(rounds[-1].last_zxid), "--into", server.connect_string, "--path", "/app/queue")
+    zooid("cli", "--server", server.connect_string, "create", "/app/queue", "", "world:anyone:cdrw")
+    refused = place.run(*restore, "--dry-run", code=1)
+    require("missing ADMIN" in refused.said and "raised to" not in refused.said, refused.said)
+    zooid("cli", "--server", server.connect_string, "delete", "/app/queue")
+    place.run(*restore)
     same(aged.next_item(server.client(), "/app/queue"), aged.NEXT_ITEM + aged.ROUNDS, "the next number of the restored queue")
 
 

@@ -16,7 +16,7 @@ use zooid_subtree::{
 use zooid_tree::{EphemeralType, NodeRef, Tree};
 
 use super::plan::{Plan, Step};
-use super::report::{Change, Reporter, SkipReason};
+use super::report::{Change, JUMP_PERMISSIONS, Reporter, SkipReason};
 
 /// The number of failed nodes after which a restore stops.
 const MAX_FAILURES: u64 = 1000;
@@ -226,9 +226,7 @@ async fn diagnose(client: &Client, write: &Write, code: Option<ErrorCode>) -> Sk
                 Write::Delete { .. } => (parent, perms::DELETE),
                 Write::SetData { .. } => (path, perms::WRITE),
                 Write::SetAcl { .. } => (path, perms::ADMIN),
-                Write::RaiseCounter { steps, .. } if *steps > MAX_STEPS => {
-                    (path, perms::ADMIN | perms::CREATE | perms::DELETE)
-                }
+                Write::RaiseCounter { steps, .. } if *steps > MAX_STEPS => (path, JUMP_PERMISSIONS),
                 Write::RaiseCounter { .. } => (path, perms::CREATE | perms::DELETE),
             };
             SkipReason::denied(client, path, required).await

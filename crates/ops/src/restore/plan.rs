@@ -2,16 +2,17 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use zooid_client::{Client, Error, perms};
+use zooid_client::{Client, Error, ErrorCode, perms};
 use zooid_history::{NodeState, RestoreAction, restore_action};
 use zooid_proto::path::{QUOTA, parent};
 use zooid_proto::reserved;
+use zooid_subtree::internal::check_distant_raise;
 use zooid_subtree::path::{ancestors, child, is_within};
-use zooid_subtree::sequence::next_number;
+use zooid_subtree::sequence::{CounterFailureCause, next_number};
 use zooid_subtree::{MAX_IN_FLIGHT, Node, NodeReadResult, ReadFields, read_nodes};
 use zooid_tree::{NodeRef, Tree};
 
-use super::report::{Change, Event, Reporter, SkipReason};
+use super::report::{Change, Event, JUMP_PERMISSIONS, Reporter, SkipReason};
 use super::source::{SYSTEM, Target};
 
 /// The maximum number of nodes checked for a common origin.
@@ -86,6 +87,7 @@ pub(super) async fn plan(
     for root in target.scope.roots() {
         planner.subtree(root).await?;
     }
+    planner.drop_impossible_raises().await?;
     Ok(planner.plan)
 }
 
@@ -287,6 +289,33 @@ impl Planner<'_, '_> {
                     .increment = increment;
             }
         }
+    }
+
+    /// Reports the raises that need a jump which the server would refuse, so that a dry run shows them too. The
+    /// permissions on a node that does not exist yet are unknown.
+    async fn drop_impossible_raises(&mut self) -> Result<(), Error> {
+        let mut refused = HashSet::new();
+        for (index, step) in self.plan.steps.iter().enumerate() {
+            let Change::RaiseCounter { next: wanted } = step.change else {
+                continue;
+            };
+            let (client, path, current) = (self.client, &step.path, wanted - step.increment);
+            let Some(failure) = check_distant_raise(client, path, (current, wanted)).await? else {
+                continue;
+            };
+            let reason = match failure.cause {
+                CounterFailureCause::TooFar => SkipReason::CounterTooFar { current, wanted },
+                CounterFailureCause::Rejected(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                    SkipReason::denied(client, path, JUMP_PERMISSIONS).await
+                }
+                CounterFailureCause::Rejected(_) => continue,
+            };
+            self.reporter.skipped(path, &reason);
+            refused.insert(index);
+        }
+        let mut indices = 0..;
+        (self.plan.steps).retain(|_| indices.next().is_some_and(|it| !refused.contains(&it)));
+        Ok(())
     }
 
     fn push(&mut self, path: String, change: Change) -> &mut Step {

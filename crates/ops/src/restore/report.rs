@@ -72,6 +72,9 @@ pub enum SkipReason {
     Rejected(Option<ErrorCode>),
 }
 
+/// What a raise of a sequence counter in one transaction needs on the parent.
+pub(super) const JUMP_PERMISSIONS: i32 = perms::ADMIN | perms::CREATE | perms::DELETE;
+
 fn explain(code: Option<ErrorCode>) -> String {
     match code {
         Some(ErrorCode::InvalidAcl) => {
@@ -107,7 +110,7 @@ impl SkipReason {
             perms::CREATE => "CREATE",
             perms::DELETE => "DELETE",
             perms::ADMIN => "ADMIN",
-            _ if required & perms::ADMIN != 0 => "ADMIN, CREATE and DELETE",
+            JUMP_PERMISSIONS => "ADMIN (with CREATE and DELETE)",
             _ => "CREATE and DELETE",
         };
         let holders = client.get_acl(path).await.map(|(acl, _)| {
