@@ -2,8 +2,8 @@
 
 use zooid_client::{Client, Error};
 
-use crate::BatchWriter;
 use crate::sequence::CounterFailure;
+use crate::{BatchWriter, ProgressTracker};
 
 pub use crate::sample::estimate_usage;
 
@@ -30,4 +30,8 @@ pub async fn check_distant_raise(
 
 pub fn is_distant(failure: &CounterFailure) -> bool {
     failure.is_distant()
+}
+
+pub fn counters_raised(tracker: &ProgressTracker) -> u64 {
+    tracker.counters_raised
 }

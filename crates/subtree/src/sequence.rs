@@ -82,11 +82,12 @@ impl CounterFailure {
         match &self.cause {
             _ if i32::try_from(self.required).is_err() => format!("the limit is {}", i32::MAX),
             CounterFailureCause::TooFar => {
-                format!("more than {MAX_STEPS} steps need a leader that runs Zooid 0.1.4 or later")
+                format!("a raise by over {MAX_STEPS} needs a leader that runs Zooid 0.1.4 or later")
             }
             CounterFailureCause::Rejected(error) => match error.code() {
                 Some(ErrorCode::NoAuth) if self.is_distant() => format!(
-                    "NoAuth: more than {MAX_STEPS} steps need ADMIN, CREATE and DELETE permission on it"
+                    "NoAuth: a raise by over {MAX_STEPS} needs ADMIN permission on the copy, with CREATE and DELETE, \
+                     from its ACL and from any subtree ACL"
                 ),
                 Some(code) => code.name().to_owned(),
                 None => error.to_string(),
@@ -137,6 +138,15 @@ impl Counters {
     /// # Errors
     /// The connection or the session was lost.
     pub async fn raise(self, client: &Client) -> Result<Vec<CounterFailure>, Error> {
+        self.raise_counting(client, &mut 0).await
+    }
+
+    /// Like [`Counters::raise`], and adds the number of counters that have changed to `raised`.
+    pub(crate) async fn raise_counting(
+        self,
+        client: &Client,
+        raised: &mut u64,
+    ) -> Result<Vec<CounterFailure>, Error> {
         let required: Vec<(String, u32)> = self.0.into_iter().collect();
         let mut writer = BatchWriter::new(client);
         let mut failures = Vec::new();
@@ -159,6 +169,7 @@ impl Counters {
             }
             writer.flush().await?;
             for outcome in writer.take_outcomes() {
+                *raised += u64::from(outcome.status == Status::Applied);
                 if let Status::Rejected(error) = outcome.status
                     && !error.is_no_node()
                 {

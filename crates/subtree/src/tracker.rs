@@ -116,6 +116,7 @@ pub struct ProgressTracker {
     observer: Box<dyn ProgressListener>,
     problems: u64,
     pub(crate) summary: Summary,
+    pub(crate) counters_raised: u64,
 }
 
 impl ProgressTracker {
@@ -125,6 +126,7 @@ impl ProgressTracker {
             observer: Box::new(observer),
             problems: 0,
             summary: Summary::default(),
+            counters_raised: 0,
         }
     }
 

@@ -410,9 +410,11 @@ def test_copies_continue_a_counter_beyond_the_steps(lab):
     same(lab.cli("mv", "-r", "/old", "/moved").code, 0)
     for path in ("/copy", "/moved"):
         lab.cli("create", "-s", f"{path}/q/x-").ok(err=f"Created {path}/q/x-1500000000\n")
+    result = lab.cli("import", "-", stdin='{"path":"/copy/q","next_sequence":1600000000}')
+    same((result.code, "0 nodes imported, but sequence counters were raised" in result.err), (0, True), result.err)
     lab.cli("setAcl", "/moved/q", "world:anyone:cdrw").ok()
     result = lab.cli("mv", "-r", "/moved", "/again")
-    same((result.code, "need ADMIN" in result.err, "Nothing was moved" in result.err), (1, True, True), result.err)
+    same((result.code, "needs ADMIN" in result.err, "Nothing was moved" in result.err), (1, True, True), result.err)
     lab.cli("ls", "/").ok("[copy, moved]\n")
 
 

@@ -141,7 +141,8 @@ impl SourceCounters {
         }
         let mut reported = HashSet::new();
         for (counters, inferred) in [(self.known, false), (self.inferred, true)] {
-            for failure in counters.raise(client).await? {
+            let failures = counters.raise_counting(client, &mut tracker.counters_raised);
+            for failure in failures.await? {
                 if reported.insert(failure.path.clone()) {
                     tracker.counter_failed(failure, inferred);
                 }

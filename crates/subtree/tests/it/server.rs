@@ -162,7 +162,7 @@ async fn counters_are_raised_or_reported() {
     counters.require("/too-far", MAX_STEPS + 1);
     let failures = counters.raise(&client).await.unwrap();
     let failures = failures.iter();
-    let failures = failures.map(|it| (&*it.path, it.to_string().contains("need ADMIN")));
+    let failures = failures.map(|it| (&*it.path, it.to_string().contains("needs ADMIN")));
     assert!(failures.eq([("/denied", false), ("/too-far", true)]));
     for (path, expected) in [
         ("/far", (2_000_000_000, 0)),

@@ -5,8 +5,9 @@ use zooid_proto::path::name;
 use zooid_subtree::copy::{
     CopyOptions, CopyReport, MovePhase, copy, delete_extra_nodes, find_extra_nodes, move_subtree,
 };
+use zooid_subtree::internal::counters_raised;
 use zooid_subtree::path::is_within;
-use zooid_subtree::{Source, Summary};
+use zooid_subtree::{ProgressTracker, Source};
 
 use super::{argument_count_error, check_problems, exactly, open_export};
 use crate::progress::ProgressBar;
@@ -52,7 +53,7 @@ pub(super) async fn cp(shell: &mut Shell, args: Args) -> ShellResult {
             transactions,
         },
         "copied",
-        summary,
+        &tracker,
     )?;
     check_problems(&tracker, "not copied")
 }
@@ -107,7 +108,7 @@ pub(super) async fn import(shell: &mut Shell, args: Args) -> ShellResult {
         true => format!("imported and {} deleted", summary.deleted),
         false => "imported".to_owned(),
     };
-    print_summary(shell, &reply, &verb, summary)?;
+    print_summary(shell, &reply, &verb, &tracker)?;
     let what = if deletes {
         "not imported or not deleted"
     } else {
@@ -150,7 +151,7 @@ pub(super) async fn mv(shell: &mut Shell, args: Args) -> ShellResult {
                 transactions,
             },
             "moved",
-            summary,
+            &tracker,
         )?;
     }
     match guard.phase {
@@ -236,12 +237,14 @@ fn print_summary(
     shell: &mut Shell,
     reply: &Reply<'_>,
     verb: &str,
-    summary: Summary,
+    tracker: &ProgressTracker,
 ) -> ShellResult {
+    let summary = tracker.summary();
     if shell.out.is_json {
         return Ok(shell.out.json(reply)?);
     }
     let detail = match summary.transactions {
+        0 if counters_raised(tracker) > 0 => "but sequence counters were raised".to_owned(),
         0 if summary.failed > 0 => "nothing was written".to_owned(),
         0 => "nothing to change".to_owned(),
         1 => "in one transaction".to_owned(),
