@@ -99,7 +99,7 @@ impl Archive {
         timeline: &Timeline,
     ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
         let timeline = timeline.clone();
-        let read = self.blocking(move |inner| inner.checkpoints.read(&timeline));
+        let read = self.blocking(move |inner| inner.read_checkpoint(&timeline));
         let (checkpoint, details) = read.await?.unzip();
         Ok((checkpoint, details.unwrap_or_default()))
     }
@@ -178,8 +178,11 @@ impl Archive {
         details: CheckpointDetails,
     ) -> Result<(), BackupError> {
         let timeline = timeline.clone();
-        self.blocking(move |inner| inner.checkpoints.write(&timeline, &checkpoint, &details))
-            .await
+        self.blocking(move |inner| {
+            inner.read_checkpoint(&timeline)?;
+            inner.append_checkpoint(&timeline, (checkpoint, details))
+        })
+        .await
     }
 
     /// Writes the final checkpoint of a timeline that is superseded by `continued_in`. This happens

@@ -60,4 +60,14 @@ impl NameRange<'_> {
             expected: usize::MAX,
         }
     }
+
+    /// For a caller that expects to need only the first entry.
+    pub(crate) fn first<'a>(directory: &'a str, after: Option<&'a str>) -> NameRange<'a> {
+        NameRange {
+            after,
+            // A key for the directory itself may come first, and is not listed.
+            expected: 2,
+            ..NameRange::all(directory)
+        }
+    }
 }

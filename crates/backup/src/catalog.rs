@@ -61,7 +61,7 @@ impl RestorableRange {
     }
 }
 
-/// A timeline's checkpoint (its `mark` object): the position up to which the backup is complete.
+/// A timeline's checkpoint: the position up to which the backup is complete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimelineCheckpoint {
     /// The zxid of the last stored transaction.

@@ -1,4 +1,4 @@
-//! Encodes the `mark` object, a timeline's checkpoint.
+//! Encodes a timeline's checkpoint.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use crate::names::Timeline;
 /// The prefix of the writer's name in checkpoints from `zooid backup`, as opposed to a server.
 pub const TOOL_WRITER: &str = "zooid backup";
 
-/// The full contents of a timeline's `mark` object.
+/// The full contents of a timeline's checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredCheckpoint {
     /// How far the timeline is complete, and who wrote it.
@@ -31,7 +31,7 @@ pub struct StoredCheckpoint {
 }
 
 /// What a checkpoint records about the whole timeline.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CheckpointDetails {
     /// The identity of the history, which a restore inherits.
     pub history: EpochHistory,
@@ -64,6 +64,19 @@ pub(crate) struct Predecessor {
     pub(crate) gap: Gap,
 }
 
+/// What a checkpoint of format 2 records about the checkpoints that releases up to 0.1.3 use.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct LegacyState {
+    /// The checksum of the `mark` object that it supersedes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) mark_crc32: Option<u32>,
+    /// The name of the newest checkpoint of format 1 that it supersedes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) format_1: Option<String>,
+    /// How often the writers of format 2 have tried to update them.
+    pub(crate) writes: u32,
+}
+
 #[derive(Serialize, Deserialize)]
 struct CheckpointJson {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,6 +87,8 @@ struct CheckpointJson {
     history: Option<String>,
     #[serde(default, skip_serializing_if = "KeyHistory::is_empty")]
     keys_1: KeyHistory,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    legacy: Option<LegacyState>,
     member: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<String>,
@@ -113,7 +128,12 @@ impl StoredCheckpoint {
         }
     }
 
+    /// Encodes it as a legacy checkpoint.
     pub(crate) fn encode(&self, details: &CheckpointDetails) -> String {
+        self.encode_with(details, None)
+    }
+
+    fn encode_with(&self, details: &CheckpointDetails, legacy: Option<LegacyState>) -> String {
         let history = &details.history;
         let mut encoded = Vec::new();
         history.encode(&mut Writer::for_network(&mut encoded));
@@ -124,6 +144,7 @@ impl StoredCheckpoint {
                 .last_epoch()
                 .map(|_| BASE64_STANDARD.encode(encoded)),
             keys_1: details.keys.clone(),
+            legacy,
             member: self.mark.member.clone(),
             position: self.fingerprint.map(|_| self.position().to_string()),
             restorable_ms: Some(self.mark.restorable_ms),
@@ -135,7 +156,10 @@ impl StoredCheckpoint {
     }
 
     pub(crate) fn decode(text: &[u8]) -> Option<(StoredCheckpoint, CheckpointDetails)> {
-        let record: CheckpointJson = serde_json::from_slice(text).ok()?;
+        StoredCheckpoint::from_record(serde_json::from_slice(text).ok()?)
+    }
+
+    fn from_record(record: CheckpointJson) -> Option<(StoredCheckpoint, CheckpointDetails)> {
         let position = record.position.map(|text| text.parse::<HistoryPosition>());
         let position = position.transpose().ok()?;
         let history = match record.history {
@@ -161,6 +185,26 @@ impl StoredCheckpoint {
             contents: record.contents_1,
         };
         Some((checkpoint, details))
+    }
+}
+
+impl LegacyState {
+    /// Encodes a checkpoint of format 2.
+    pub(crate) fn encode(
+        &self,
+        checkpoint: &StoredCheckpoint,
+        details: &CheckpointDetails,
+    ) -> String {
+        checkpoint.encode_with(details, Some(self.clone()))
+    }
+
+    /// Decodes a checkpoint of format 2.
+    pub(crate) fn decode(
+        text: &[u8],
+    ) -> Option<((StoredCheckpoint, CheckpointDetails), LegacyState)> {
+        let mut record: CheckpointJson = serde_json::from_slice(text).ok()?;
+        let legacy = record.legacy.take()?;
+        Some((StoredCheckpoint::from_record(record)?, legacy))
     }
 }
 

@@ -1,167 +1,249 @@
-//! Stores the checkpoints of timelines.
-//!
-//! A checkpoint normally overwrites the timeline's `mark` object. While a location refuses that, it is
-//! flagged as immutable, and every checkpoint becomes a new object:
+//! Stores each checkpoint of a timeline as a new object, and shares the timeline with earlier releases.
 //!
 //! ```text
-//! immutable-1
-//! checkpoints-1/TIMELINE/COUNTDOWN-RANDOM
+//! checkpoints-2/TIMELINE/ffffffffffff/ff/fe-RANDOM
 //! ```
 //!
-//! The countdown makes the newest checkpoint sort first, so that a listing of one key finds it. The flag can be wrong,
-//! because a permission can change between two requests. A server therefore retests it, and removes it.
+//! The digits count down, so a listing of one key finds the newest checkpoint. They are split into directories of 256
+//! entries, because MinIO and file systems read a whole directory to list its first key.
+//!
+//! Releases up to 0.1.3 use a *legacy* checkpoint: the object `mark`, or format 1 where they have flagged the location as
+//! immutable. Each checkpoint of format 2 names the legacy objects that its writer has seen. Any other one was written
+//! later, and takes precedence. That orders the two formats without a clock.
 
-use std::io::{self, ErrorKind};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
+use crate::checkpoint::{CheckpointDetails, LegacyState, StoredCheckpoint};
 use crate::error::BackupError;
-use crate::location::Location;
 use crate::names::{ARCHIVE_DIR, CHECKPOINT_OBJECT, Timeline};
 
-/// The object whose presence flags a location as immutable.
-const IMMUTABLE: &str = "immutable-1";
-const IMMUTABLE_TEXT: &str =
-    "This location forbids overwriting. Checkpoints are in checkpoints-1.\n";
-/// The directory of append-only checkpoints, format 1. Earlier releases ignore it.
-const CHECKPOINTS: &str = "checkpoints-1";
+const FORMAT_2_DIR: &str = "checkpoints-2";
+const FORMAT_1_DIR: &str = "checkpoints-1";
+/// While this object exists, earlier releases write format 1 instead of `mark`.
+pub(crate) const FORMAT_1_FLAG: &str = "immutable-1";
 
-/// The flag is retested after this many appended checkpoints, which take five minutes by default.
-const RETEST_WRITES: u32 = 60;
+/// The checkpoints of one directory differ in this many bits of their sequence numbers.
+pub(crate) const DIRECTORY_BITS: u32 = 8;
 
-/// The checkpoints at one location.
-#[derive(Debug)]
+/// A timeline's legacy checkpoint is updated beside format 2 at most this often. MinIO rewrites all versions of an object with each
+/// upload, and some of its releases refuse more than 10,000.
+const MAX_LEGACY_WRITES: u32 = 1000;
+
+/// Half of those writes may record mere progress, at this interval. Retention keeps the segments that a merged one
+/// replaces for longer, so an earlier release finds the one that continues its checkpoint.
+const LEGACY_REFRESH_INTERVAL_MS: i64 = 5 * 3_600_000;
+
+type Checkpoint = (StoredCheckpoint, CheckpointDetails);
+
+/// The requests that checkpoints need: those of a location, or of the simulation's bucket.
+pub(crate) trait CheckpointObjects {
+    async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError>;
+
+    async fn put(&self, name: &str, text: &str) -> Result<(), BackupError>;
+
+    /// Returns the first name below `directory` that has a [`sequence`].
+    async fn newest(&self, directory: &str) -> Result<Option<String>, BackupError>;
+
+    fn random(&self) -> Result<u32, BackupError>;
+}
+
+/// The checkpoints at one location, as one process has last seen them.
+#[derive(Debug, Default)]
 pub(crate) struct CheckpointStore {
-    location: Arc<Location>,
-    /// Whether the flag was present at the last read.
-    is_immutable: AtomicBool,
-    appended: AtomicU32,
+    cursors: Mutex<BTreeMap<Timeline, Cursor>>,
+}
+
+/// What the next checkpoint of a timeline follows.
+#[derive(Debug, Clone, Default)]
+struct Cursor {
+    next_sequence: u64,
+    legacy_state: LegacyState,
+    /// The checkpoint that an earlier release reads.
+    legacy: Option<Checkpoint>,
+    is_flagged: bool,
 }
 
 impl CheckpointStore {
-    pub(crate) fn new(location: Arc<Location>) -> CheckpointStore {
-        CheckpointStore {
-            location,
-            is_immutable: AtomicBool::new(false),
-            appended: AtomicU32::new(0),
-        }
-    }
-
-    /// Returns whether the location is flagged as immutable.
-    pub(crate) fn is_immutable(&self) -> Result<bool, BackupError> {
-        let is_flagged = match self.location.read_small(IMMUTABLE) {
-            // Credentials may be limited to the directory of the objects. The `mark` objects are
-            // then the only checkpoints, and at worst understate how recent the backup is.
-            Err(error) if error.is_refusal() => false,
-            flag => flag?.is_some(),
-        };
-        self.is_immutable.store(is_flagged, Ordering::Relaxed);
-        Ok(is_flagged)
-    }
-
-    /// Reads a timeline's newest checkpoint. Returns `None` if it is missing or malformed.
-    pub(crate) fn read(
+    /// Reads a timeline's newest checkpoint. Returns `None` if it has none that is well-formed.
+    pub(crate) async fn read(
         &self,
+        objects: &impl CheckpointObjects,
         timeline: &Timeline,
-    ) -> Result<Option<(StoredCheckpoint, CheckpointDetails)>, BackupError> {
-        let mark = self.read_object(&mark_name(timeline))?;
-        if !self.is_immutable()? {
-            return Ok(mark);
-        }
-        let appended = match self.newest_name(timeline)? {
-            Some(name) => self.read_object(&name)?,
-            None => None,
+    ) -> Result<Option<Checkpoint>, BackupError> {
+        // The legacy objects are read last. One that was read first could be replaced meanwhile, and would then seem new.
+        let name = or_none(objects.newest(&format_2_dir(timeline)).await)?;
+        let text = get(objects, name.as_deref()).await?;
+        let (newest, seen) = text.as_deref().and_then(LegacyState::decode).unzip();
+        let seen = seen.unwrap_or_default();
+
+        let mark = objects.get(&mark_name(timeline)).await?;
+        let is_flagged = or_none(objects.get(FORMAT_1_FLAG).await)?.is_some();
+        let format_1_name = match is_flagged {
+            true => objects.newest(&format_1_dir(timeline)).await?,
+            false => None,
         };
-        // An earlier release may have replaced `mark` after its lock expired. On a tie, the appended
-        // checkpoint wins.
-        let candidates = mark.into_iter().chain(appended);
-        Ok(candidates.max_by_key(|(checkpoint, _)| checkpoint.mark.zxid))
+        let format_1 = get(objects, format_1_name.as_deref()).await?;
+        let state = LegacyState {
+            mark_crc32: mark.as_deref().map(crc32fast::hash),
+            format_1: format_1_name.as_deref().map(file_name),
+            writes: seen.writes,
+        };
+        let [mark, format_1] = [mark, format_1].map(|it| StoredCheckpoint::decode(&it?));
+
+        let is_mark_new = state.mark_crc32 != seen.mark_crc32;
+        // A lifecycle rule can delete the newest object of format 1 before an older one.
+        let is_format_1_new = seen.format_1.is_none() || state.format_1 < seen.format_1;
+        let new_legacy = latest_legacy(
+            mark.as_ref().filter(|_| is_mark_new),
+            format_1.as_ref().filter(|_| is_format_1_new),
+        );
+        let cursor = Cursor {
+            next_sequence: next_sequence(name.as_deref()),
+            legacy_state: state,
+            legacy: latest_legacy(mark.as_ref(), format_1.as_ref()),
+            is_flagged,
+        };
+        self.cursors().insert(timeline.clone(), cursor);
+        Ok(new_legacy.or(newest))
     }
 
-    pub(crate) fn write(
+    /// Stores the checkpoint after the one that was last read or written here, or else the first one. It does not
+    /// supersede what an earlier release has written since, so that release's claim is never missed.
+    pub(crate) async fn write(
         &self,
+        objects: &impl CheckpointObjects,
         timeline: &Timeline,
-        checkpoint: &StoredCheckpoint,
-        details: &CheckpointDetails,
+        checkpoint: Checkpoint,
     ) -> Result<(), BackupError> {
-        let text = checkpoint.encode(details);
-        let mark = mark_name(timeline);
-        if !self.is_immutable.load(Ordering::Relaxed) {
-            // One refusal proves nothing.
-            let written = match self.location.put_small(&mark, &text) {
-                Err(error) if error.is_refusal() => self.location.put_small(&mark, &text),
-                written => written,
-            };
-            match written {
-                Err(refusal) if refusal.is_refusal() => self.set_flag(refusal)?,
-                written => return written,
+        let mut cursor = self.cursors().get(timeline).cloned().unwrap_or_default();
+        if cursor.is_legacy_outdated(&checkpoint) {
+            cursor.legacy_state.writes += 1;
+            // An immutable bucket refuses this. An earlier release then finds the end of the timeline by listing it.
+            if let Err(error) = cursor.write_legacy(objects, timeline, &checkpoint).await {
+                tracing::debug!(%error, "cannot update the checkpoint for earlier releases");
             }
         }
-        self.location.put_small(&self.next_name(timeline)?, &text)?;
-        let appended = self.appended.fetch_add(1, Ordering::Relaxed) + 1;
-        if appended.is_multiple_of(RETEST_WRITES) {
-            self.retest(&mark, &text);
-        }
-        Ok(())
-    }
-
-    fn set_flag(&self, refusal: BackupError) -> Result<(), BackupError> {
-        // If no new object can be created either, the cause is a missing permission.
-        if self.location.put_small(IMMUTABLE, IMMUTABLE_TEXT).is_err() && !self.is_immutable()? {
-            return Err(refusal);
-        }
-        tracing::info!(%refusal, "the backup location forbids overwriting; each checkpoint is now a new object");
-        self.is_immutable.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// Removes the flag if `mark` can be replaced. Only the second write shows that, because a lock expires.
-    fn retest(&self, mark: &str, text: &str) {
-        let is_mutable = (0..2).all(|_| self.location.put_small(mark, text).is_ok());
-        if is_mutable && self.location.remove(&[IMMUTABLE.to_owned()]).is_ok() {
-            tracing::info!(
-                "the backup location allows overwriting again; checkpoints-1 is no longer used"
-            );
-            self.is_immutable.store(false, Ordering::Relaxed);
+        let name = format_2_name(timeline, cursor.next_sequence, objects.random()?);
+        let text = cursor.legacy_state.encode(&checkpoint.0, &checkpoint.1);
+        // A request that fails may still have stored the object.
+        cursor.next_sequence = cursor.next_sequence.saturating_add(1);
+        self.cursors().insert(timeline.clone(), cursor.clone());
+        match objects.put(&name, &text).await {
+            // Credentials that are limited to `archive-1` have worked with earlier releases.
+            Err(refusal) if refusal.is_refusal() => {
+                let written = cursor.write_legacy(objects, timeline, &checkpoint).await;
+                self.cursors().insert(timeline.clone(), cursor);
+                written.map_err(|_| refusal)
+            }
+            written => written,
         }
     }
 
-    fn read_object(
-        &self,
-        name: &str,
-    ) -> Result<Option<(StoredCheckpoint, CheckpointDetails)>, BackupError> {
-        let text = self.location.read_small(name)?;
-        Ok(text.and_then(|text| StoredCheckpoint::decode(&text)))
-    }
-
-    fn newest_name(&self, timeline: &Timeline) -> Result<Option<String>, BackupError> {
-        self.location
-            .first(&format!("{CHECKPOINTS}/{timeline}"), None)
-    }
-
-    /// Returns a name that sorts before the newest one. Concurrent writers get different names.
-    fn next_name(&self, timeline: &Timeline) -> Result<String, BackupError> {
-        let directory = format!("{CHECKPOINTS}/{timeline}");
-        let countdown = match self.newest_name(timeline)? {
-            None => u64::MAX,
-            Some(name) => countdown(&name)
-                .and_then(|newest| newest.checked_sub(1))
-                .ok_or_else(|| {
-                    let cause =
-                        io::Error::new(ErrorKind::InvalidData, "it is not a checkpoint; remove it");
-                    self.location.failed("continue after", &name, cause)
-                })?,
-        };
-        let random = getrandom::u32().map_err(io::Error::other);
-        let random = random.map_err(|error| self.location.failed("write", &directory, error))?;
-        Ok(format!("{directory}/{countdown:016x}-{random:08x}"))
+    fn cursors(&self) -> MutexGuard<'_, BTreeMap<Timeline, Cursor>> {
+        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn countdown(name: &str) -> Option<u64> {
-    let (countdown, _) = name.rsplit('/').next()?.split_once('-')?;
-    u64::from_str_radix(countdown, 16).ok()
+impl Cursor {
+    /// Whether the legacy checkpoint is old, or differs from `next` in more than the progress that a listing also shows.
+    fn is_legacy_outdated(&self, (next, next_details): &Checkpoint) -> bool {
+        let writes = self.legacy_state.writes;
+        let is_current = self.legacy.as_ref().is_some_and(|(legacy, details)| {
+            let age_ms = next.mark.time_ms.saturating_sub(legacy.mark.time_ms);
+            (age_ms < LEGACY_REFRESH_INTERVAL_MS || writes >= MAX_LEGACY_WRITES / 2)
+                && (legacy.writer_id, &legacy.mark.member) == (next.writer_id, &next.mark.member)
+                && legacy.continued_in == next.continued_in
+                && legacy.is_complete() == next.is_complete()
+                && details == next_details
+        });
+        !is_current && writes < MAX_LEGACY_WRITES
+    }
+
+    async fn write_legacy(
+        &mut self,
+        objects: &impl CheckpointObjects,
+        timeline: &Timeline,
+        checkpoint: &Checkpoint,
+    ) -> Result<(), BackupError> {
+        let text = checkpoint.0.encode(&checkpoint.1);
+        if self.is_flagged {
+            let countdown = !next_sequence(self.legacy_state.format_1.as_deref());
+            let name = format!("{countdown:016x}-{:08x}", objects.random()?);
+            let directory = format_1_dir(timeline);
+            objects.put(&format!("{directory}/{name}"), &text).await?;
+            self.legacy_state.format_1 = Some(name);
+        } else {
+            objects.put(&mark_name(timeline), &text).await?;
+            self.legacy_state.mark_crc32 = Some(crc32fast::hash(text.as_bytes()));
+        }
+        self.legacy = Some(checkpoint.clone());
+        Ok(())
+    }
+}
+
+/// Chooses as release 0.1.3 does. An earlier one may have replaced `mark` after its lock expired.
+fn latest_legacy(mark: Option<&Checkpoint>, format_1: Option<&Checkpoint>) -> Option<Checkpoint> {
+    let candidates = mark.into_iter().chain(format_1);
+    candidates.max_by_key(|(it, _)| it.mark.zxid).cloned()
+}
+
+async fn get(
+    objects: &impl CheckpointObjects,
+    name: Option<&str>,
+) -> Result<Option<Vec<u8>>, BackupError> {
+    match name {
+        Some(name) => objects.get(name).await,
+        None => Ok(None),
+    }
+}
+
+/// Credentials may be limited to `archive-1`. `mark` then at worst understates how recent the backup is.
+fn or_none<T>(result: Result<Option<T>, BackupError>) -> Result<Option<T>, BackupError> {
+    match result {
+        Err(error) if error.is_refusal() => Ok(None),
+        result => result,
+    }
+}
+
+/// Returns how many checkpoints precede the one with this name, which can be of either format.
+pub(crate) fn sequence(name: &str) -> Option<u64> {
+    let (path, random) = name.rsplit_once('-')?;
+    let digits = path.bytes().rev().filter(|it| *it != b'/').take(16);
+    let values = Option::<Vec<u32>>::from_iter(digits.map(|it| char::from(it).to_digit(16)))?;
+    let countdown = (values.iter().rev()).fold(0, |high, low| high << 4 | u64::from(*low));
+    let is_random = random.len() == 8 && random.bytes().all(|it| it.is_ascii_hexdigit());
+    (values.len() == 16 && is_random).then_some(!countdown)
+}
+
+fn next_sequence(newest: Option<&str>) -> u64 {
+    let newest = newest.and_then(sequence);
+    newest.map_or(0, |it| it.saturating_add(1))
+}
+
+fn file_name(name: &str) -> String {
+    name.rsplit('/').next().unwrap_or(name).to_owned()
+}
+
+fn format_1_dir(timeline: &Timeline) -> String {
+    format!("{FORMAT_1_DIR}/{timeline}")
+}
+
+pub(crate) fn format_2_dir(timeline: &Timeline) -> String {
+    format!("{FORMAT_2_DIR}/{timeline}")
+}
+
+/// Returns the directory that has the checkpoint with this sequence number.
+pub(crate) fn directory_of(timeline: &Timeline, sequence: u64) -> String {
+    let digits = format!("{:014x}", !sequence >> DIRECTORY_BITS);
+    let (high, low) = digits.split_at(12);
+    format!("{}/{high}/{low}", format_2_dir(timeline))
+}
+
+/// Concurrent writers get different names.
+fn format_2_name(timeline: &Timeline, sequence: u64, random: u32) -> String {
+    let directory = directory_of(timeline, sequence);
+    format!("{directory}/{:02x}-{random:08x}", !sequence & 0xff)
 }
 
 pub(crate) fn mark_name(timeline: &Timeline) -> String {

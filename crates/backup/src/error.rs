@@ -6,6 +6,9 @@ use zooid_store::StoreError;
 /// The error for an object that none of the secret keys decrypts.
 pub(crate) const OTHER_KEY: &str = "it is encrypted with another key, which is not in the key file: `zooid backup list` names the recorded keys";
 
+/// The operation in the error of a failed deletion.
+pub(crate) const REMOVING: &str = "remove objects of";
+
 /// Whether an object could not be read because none of the secret keys decrypts it.
 pub fn needs_other_key(error: &BackupError) -> bool {
     error.to_string().ends_with(OTHER_KEY)

@@ -29,7 +29,7 @@ impl Repository {
         let listed = self.list(detail)?;
         let mut checkpoints = BTreeMap::new();
         for timeline in listed.timelines() {
-            let read = self.checkpoints.read(timeline)?;
+            let read = self.read_checkpoint(timeline)?;
             checkpoints.insert(timeline.clone(), read.map(|(checkpoint, _)| checkpoint));
         }
         let catalog = listed.into_catalog(&checkpoints);
@@ -59,7 +59,7 @@ impl Repository {
         let newest_base = bases.max().unwrap_or(0);
         let (mut listing, mut checkpoints) = (Listing::default(), BTreeMap::new());
         for (timeline, mut snapshots, base) in lines {
-            let checkpoint = self.checkpoints.read(&timeline)?.map(|(read, _)| read);
+            let checkpoint = self.read_checkpoint(&timeline)?.map(|(read, _)| read);
             if (checkpoint.as_ref()).is_some_and(|it| it.mark.zxid < newest_base) {
                 listing.objects.extend(snapshots.pop());
                 continue;

@@ -125,6 +125,19 @@ pub async fn write_checkpoint(
     archive.write_details(timeline, checkpoint, details).await
 }
 
+/// Stores the checkpoint after the one that this handle has last read or written, for a caller that holds the lease.
+pub async fn append_checkpoint(
+    archive: &Archive,
+    timeline: &Timeline,
+    checkpoint: StoredCheckpoint,
+    details: CheckpointDetails,
+) -> Result<(), BackupError> {
+    let timeline = timeline.clone();
+    archive
+        .blocking(move |inner| inner.append_checkpoint(&timeline, (checkpoint, details)))
+        .await
+}
+
 /// Replaces the keys, and returns whether the recipients have changed. New recipients are refused while the handle has a
 /// clone: a late upload with the old keys could pass for one with the new keys.
 pub fn replace_keys(archive: &mut Archive, keys: EncryptionKeys) -> Result<bool, BackupError> {

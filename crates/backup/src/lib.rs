@@ -21,6 +21,7 @@ mod archive;
 mod bucket_url;
 mod catalog;
 mod checkpoint;
+mod checkpoint_objects;
 mod checkpoint_store;
 mod compat;
 #[allow(missing_docs)]

@@ -4,7 +4,7 @@
 //! Directories do not use `object_store`, because it renames a file into place without syncing it.
 
 use crate::bucket_url::{NameRange, ObjectEntry, Visitor};
-use crate::error::BackupError;
+use crate::error::{BackupError, REMOVING};
 use crate::store::{self, BucketStore};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeSet;
@@ -96,14 +96,8 @@ impl Location {
         directory: &str,
         after: Option<&str>,
     ) -> Result<Option<String>, BackupError> {
-        let range = NameRange {
-            after,
-            // A key for the directory itself may come first, and is not listed.
-            expected: 2,
-            ..NameRange::all(directory)
-        };
         let mut first = None;
-        self.visit(range, &mut |object| {
+        self.visit(NameRange::first(directory, after), &mut |object| {
             first = Some(object.name);
             ControlFlow::Break(())
         })?;
@@ -200,6 +194,21 @@ impl Location {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 done => done?,
             }
+        }
+        Ok(())
+    }
+
+    /// Removes a small directory with its objects, and its parent if that is then empty.
+    pub(crate) fn remove_directory(&self, directory: &str) -> Result<(), BackupError> {
+        let mut names = Vec::new();
+        self.visit(NameRange::all(directory), &mut |object| {
+            names.push(object.name);
+            ControlFlow::Continue(())
+        })?;
+        (self.remove(&names)).map_err(|error| self.failed(REMOVING, directory, error))?;
+        if let Location::Directory(root) = self {
+            // Best effort: a directory that is not empty stays.
+            let _ = (root.join(directory).ancestors().take(2)).try_for_each(fs::remove_dir);
         }
         Ok(())
     }

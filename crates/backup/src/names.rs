@@ -18,7 +18,7 @@ use zooid_proto::Compression;
 
 /// The top-level directory of this format version. A later version uses a different one.
 pub(crate) const ARCHIVE_DIR: &str = "archive-1";
-/// Name of a timeline's checkpoint, the only object that is overwritten.
+/// Name of the checkpoint that releases up to 0.1.3 use. No other object is overwritten.
 pub(crate) const CHECKPOINT_OBJECT: &str = "mark";
 
 /// The name of one linear history of an ensemble. Restoring to an earlier point starts a new

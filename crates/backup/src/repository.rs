@@ -1,7 +1,7 @@
 //! Reads and writes the objects at a backup location, with compression and encryption.
 
 use crate::checkpoint_store::CheckpointStore;
-use crate::error::BackupError;
+use crate::error::{BackupError, REMOVING};
 use crate::keys::EncryptionKeys;
 use crate::location::Location;
 use crate::log_segment::LogSegment;
@@ -38,10 +38,9 @@ pub(crate) struct Repository {
 
 impl Repository {
     pub(crate) fn new(place: &str, keys: EncryptionKeys) -> Result<Repository, BackupError> {
-        let location = Arc::new(Location::open(place)?);
         Ok(Repository {
-            checkpoints: Arc::new(CheckpointStore::new(Arc::clone(&location))),
-            location,
+            location: Arc::new(Location::open(place)?),
+            checkpoints: Arc::default(),
             keys,
             zstd: true,
         })
@@ -56,7 +55,7 @@ impl Repository {
             .chain(checksums)
             .collect();
         let removed = self.location.remove(&names);
-        removed.map_err(|error| self.failed("remove objects of", ARCHIVE_DIR, error))
+        removed.map_err(|error| self.failed(REMOVING, ARCHIVE_DIR, error))
     }
 
     pub(crate) fn failed(&self, doing: &'static str, name: &str, error: io::Error) -> BackupError {

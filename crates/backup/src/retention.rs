@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use crate::bucket_url::Visitor;
 use crate::catalog::{Retention, TimelineEntry};
 use crate::coverage::LogCoverage;
-use crate::error::BackupError;
+use crate::error::{BackupError, REMOVING};
 use crate::names::{BackupObject, BackupObjectKind, Timeline};
 use crate::replay::check;
 use crate::repository::Repository;
@@ -131,6 +131,7 @@ impl<'a> Pass<'a> {
     ) -> Result<(FullListing, Result<PruneResult, BackupError>), BackupError> {
         let analysis = self.analyse(snapshots, keep)?;
         let deleted = self.delete_all(&analysis, keep);
+        let checkpoints = allow_retained(self.repository.remove_old_checkpoints(&self.timeline));
         let base = self.base.as_ref().filter(|_| deleted.is_ok());
         let listing = FullListing {
             first_snapshot: base
@@ -139,7 +140,7 @@ impl<'a> Pass<'a> {
             timeline: self.timeline,
             coverage: analysis.coverage,
         };
-        Ok((listing, deleted.map(|()| self.result)))
+        Ok((listing, deleted.and(checkpoints).map(|()| self.result)))
     }
 
     fn analyse(
@@ -191,14 +192,12 @@ impl<'a> Pass<'a> {
         if let Some(base) = self.base.clone() {
             self.delete_before(&base, &analysis.line)?;
         }
-        // Such segments are only hours old, so an immutable bucket still locks them. They expire with
-        // the rest of the log.
-        if let Some(after) = analysis.superseded_after
-            && !self.repository.checkpoints.is_immutable()?
-        {
-            self.delete_superseded(after, &analysis.line)?;
-        }
-        self.flush()
+        self.flush()?;
+        let superseded = match analysis.superseded_after {
+            Some(after) => self.delete_superseded(after, &analysis.line),
+            None => Ok(()),
+        };
+        allow_retained(superseded)
     }
 
     /// Returns the newest intact snapshot that satisfies the policy, unless nothing precedes it.
@@ -263,7 +262,8 @@ impl<'a> Pass<'a> {
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        self.delete_covered(coverage.end_group())
+        self.delete_covered(coverage.end_group())?;
+        self.flush()
     }
 
     /// Deletes the segments of a group that an intact, longer one covers.
@@ -321,6 +321,22 @@ impl<'a> Pass<'a> {
         }
         self.result.removed += batch.len();
         Ok(())
+    }
+}
+
+/// Accepts a failure to delete objects that newer ones have replaced. They are only hours old, so an immutable bucket
+/// still locks them.
+fn allow_retained(result: Result<(), BackupError>) -> Result<(), BackupError> {
+    match result {
+        Err(
+            error @ BackupError::Io {
+                doing: REMOVING, ..
+            },
+        ) => {
+            tracing::info!(%error, "superseded backup objects are retained for now");
+            Ok(())
+        }
+        result => result,
     }
 }
 

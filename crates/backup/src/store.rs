@@ -616,6 +616,7 @@ fn failure(error: object_store::Error) -> io::Error {
         object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
         object_store::Error::PermissionDenied { .. } => io::ErrorKind::PermissionDenied,
         object_store::Error::AlreadyExists { .. } => io::ErrorKind::AlreadyExists,
+        _ if is_forbidden(&error) => io::ErrorKind::PermissionDenied,
         _ => io::ErrorKind::Other,
     };
     io::Error::new(kind, cause(&error))
@@ -636,8 +637,13 @@ fn is_transient(error: &object_store::Error) -> bool {
     use object_store::Error::{Generic, JoinError};
     match tag(&innermost(error), "Code") {
         Some(code) => TRANSIENT_CODES.contains(&code),
-        None => matches!(error, Generic { .. } | JoinError { .. }),
+        None => matches!(error, Generic { .. } | JoinError { .. }) && !is_forbidden(error),
     }
+}
+
+/// `object_store` does not classify the status of a failed listing.
+fn is_forbidden(error: &object_store::Error) -> bool {
+    innermost(error).contains("status code: 403")
 }
 
 fn innermost(error: &dyn Error) -> String {

@@ -32,8 +32,7 @@ impl<'a> TimelineRelations<'a> {
             1 => Ok(None),
             _ => Ok(archive
                 .inner
-                .checkpoints
-                .read(timeline)?
+                .read_checkpoint(timeline)?
                 .map(|(_, details)| details)),
         })
     }

@@ -60,9 +60,10 @@ class AgedBucket(http.server.ThreadingHTTPServer):
             self.fault = ""
 
     def store(self, name: str, body: bytes) -> None:
-        self.timeline = self.timeline or name.rpartition("/")[0]
+        if "/archive-1/" in name:
+            self.timeline = self.timeline or name.rpartition("/")[0]
         self.objects[name] = body
-        if name.endswith("/mark"):
+        if "/checkpoints-2/" in name:
             self.rounds_s.append(time.monotonic() - self.read_at)
 
     def aged_name(self, zxid: int) -> str:
@@ -101,7 +102,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         length = int(self.headers.get("Content-Length", 0))
         body, is_server = self.rfile.read(length), self.client_address[0] != bucket.operator
         bucket.counts["requests"] += 1
-        if self.command == "GET" and name.endswith("/mark"):
+        if "/checkpoints-2/" in query.get("prefix", ""):
             bucket.read_at = time.monotonic()
         while is_server and bucket.fault == "hang":
             time.sleep(0.1)

@@ -16,7 +16,7 @@ from harness.expect import eventually, require
 from harness.process import kill_all
 from harness.server import REPO, ZOOID, Server
 
-from .tool import Place
+from .tool import Place, newest_checkpoint
 
 TICKS = os.sysconf("SC_CLK_TCK")
 ROUNDS = 3
@@ -82,12 +82,8 @@ def archive(options: argparse.Namespace, folder: str) -> str:
 
 
 def archived(place: str) -> int:
-    """The last transaction that the mark of a directory names."""
-    marks = [os.path.join(at, name) for at, _, names in os.walk(place) for name in names if name == "mark"]
-    if not marks:
-        return 0
-    with open(marks[-1]) as file:
-        return int(json.load(file)["zxid"], 16)
+    """The last transaction in the checkpoint of a directory."""
+    return int(newest_checkpoint(place).get("zxid", "0"), 16)
 
 
 def measured(command: list[str]) -> tuple[float, float]:

@@ -1,6 +1,7 @@
 """Backups to buckets with Object Lock, immutable objects, unusual keys, stalls or a slow uplink."""
 
 import contextlib
+import datetime
 import functools
 import json
 import os
@@ -11,6 +12,7 @@ import subprocess
 import threading
 import time
 import urllib.parse
+from collections import Counter
 from collections.abc import Iterator
 from email.message import Message
 
@@ -111,25 +113,71 @@ def test_bucket_with_immutable_objects(folder):
         same(len(place.listed()), 1, "timelines")
 
 
-@pytest.mark.parametrize("refusals", [1, pytest.param(2, marks=pytest.mark.full)])
-def test_a_refused_checkpoint_has_no_lasting_effect(folder, refusals):
-    """Two refusals in a row flag the bucket as immutable, until the server tests that again."""
-    def refuse(method: str, path: str, headers: Message) -> Refusal | None:
-        return left.pop() if left and method == "PUT" and path.endswith("/mark") else None
+def test_no_object_is_overwritten_in_each_round(folder):
+    """A versioned bucket keeps every upload of a name. One refused checkpoint changes nothing."""
+    def count(method: str, path: str, headers: Message) -> Refusal | None:
+        if method != "PUT":
+            return None
+        uploads[path] += 1
+        return left.pop() if left and "/checkpoints-2/" in path else None
 
-    left = [(403, "AccessDenied", "the policy is changing")] * refusals
+    uploads, left = Counter(), []
     with bucket(folder) as (storage, door, place):
-        door.policy = refuse
+        door.policy = count
         server = standalone("z", os.path.join(folder, "archiver"))
         server.settings.update({"backup.place": place.place, "backup.intervalInSeconds": "1"})
         replace_environment(server, place.env)
         with running(server):
             write(server, "/first", 1, 1)
             eventually(lambda: checkpoint_ms(place), server.log_tail)
-            same(len(storage.names("zk/immutable")), refusals - 1, "flags")
-            eventually(lambda: not storage.names("zk/immutable"), server.log_tail)
-            now = time.time() * 1000
-            eventually(lambda: checkpoint_ms(place) > now, server.log_tail)
+            left.append((403, "AccessDenied", "the policy is changing"))
+            eventually(lambda: max(uploads.values()) > 4 or len(storage.names("zk/checkpoints-2/")) >= 7, server.log_tail)
+            assert max(uploads.values()) <= 4 and not left, uploads
+        same({name.split("/")[1] for name in storage.names()}, {"archive-1", "checkpoints-2"}, "the directories")
+
+
+def test_credentials_for_only_the_archive_directory_still_advance_the_checkpoint(folder):
+    def limit(method: str, path: str, headers: Message) -> Refusal | None:
+        return None if "archive-1" in path else (403, "AccessDenied", "outside the permitted prefix")
+
+    with bucket(folder) as (_, door, place), running(standalone("z", os.path.join(folder, "server"))) as server:
+        door.policy = limit
+        for name in ("/first", "/second"):
+            write(server, name, 1, 1)
+            before = time.time() * 1000
+            place.run("backup", "--data-dir", server.data)
+            require(checkpoint_ms(place) >= int(before), f"the checkpoint does not cover {name}")
+
+
+def test_old_checkpoints_are_deleted_where_that_is_permitted(folder):
+    def forbid_deleting(method: str, path: str, headers: Message) -> Refusal | None:
+        return (403, "AccessDenied", "retentionPolicyNotMet") if method == "DELETE" or "?delete" in path else None
+
+    with bucket(folder) as (storage, door, place), running(standalone("z", os.path.join(folder, "server"))) as server:
+        write(server, "/first", 1, 1)
+        place.run("backup", "--data-dir", server.data)
+        [first] = storage.names("zk/checkpoints-2/")
+        for directory in ("fe", "fd"):
+            storage.put(first.replace("/ff/ff-", f"/{directory}/ff-"), storage.get(first))
+        for policy, is_kept in ((forbid_deleting, True), (lambda *_: None, False)):
+            door.policy = policy
+            place.run("backup", "--data-dir", server.data, "--retain-days", "30")
+            same(first in storage.names(), is_kept, "whether the first checkpoint is kept")
+
+
+def test_a_store_that_lists_only_whole_directories_restores(folder):
+    """Release 0.1.2 could back up to S3 Express."""
+    def refuse_ranges(method: str, path: str, headers: Message) -> Refusal | None:
+        query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(path).query))
+        is_range = "start-after" in query or not query.get("prefix", "/").endswith("/")
+        return (400, "InvalidRequest", "directory buckets list no ranges") if is_range else None
+
+    with bucket(folder) as (_, door, place), running(standalone("z", os.path.join(folder, "server"))) as server:
+        write(server, "/first", 1, 1)
+        place.run("backup", "--data-dir", server.data)
+        door.policy = refuse_ranges
+        at = datetime.datetime.fromtimestamp(checkpoint_ms(place) / 1000, datetime.UTC)
+        place.restore(os.path.join(folder, "restored"), at.isoformat(timespec="milliseconds"))
 
 
 def list_with(storage: Storage, extra: list[str], method: str, path: str) -> bytes | None:

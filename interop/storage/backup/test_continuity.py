@@ -18,7 +18,7 @@ from harness.leases import block_opens
 from harness.server import ZOOID, Server
 from quorum.observers.masters import use_own_address, with_observer_masters
 
-from .tool import Place
+from .tool import Place, newest_checkpoint
 
 
 def zooid(*words):
@@ -63,8 +63,7 @@ class Backup(Place):
         eventually(lambda: all(report(it)["timeline"] and report(it)["unknown_seconds"] is None for it in members), "all see a backup")
 
     def mark(self):
-        [mark] = Path(self.place).glob("archive-1/*/mark")
-        return json.loads(mark.read_text())
+        return newest_checkpoint(self.place)
 
     def require_whole(self):
         assert [line["gaps"] for line in self.listed()] == [[]]
@@ -277,8 +276,8 @@ def test_an_emptied_location_gets_no_second_timeline(backup, folder):
     with ensemble:
         backup.begin(*ensemble.members)
         [mark] = Path(backup.place).glob("archive-1/*/mark")
-        written = mark.stat().st_mtime
-        eventually(lambda: mark.stat().st_mtime > written, "the writer ends a round")
+        written = backup.mark()
+        eventually(lambda: backup.mark() != written, "the writer ends a round")
         os.rename(backup.place, f"{folder}/away")
         backup.reaches(write(others[0], "/later") + 1)
         assert [line["timeline"] for line in backup.listed()] == [mark.parent.name]

@@ -1,10 +1,12 @@
 """`zooid backup` and `zooid restore`, as an operator calls them."""
 
+import glob
 import json
 import os
 import random
 import subprocess
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from harness.expect import DEADLINE_S, require
@@ -53,6 +55,13 @@ class Place:
         moment = at if isinstance(at, str) else f"0x{at:x}"
         chosen = ["--timeline", timeline] if timeline else []
         self.run("restore", "--exact", "--at", moment, "--data-dir", folder, *chosen)
+
+
+def newest_checkpoint(directory: str) -> dict[str, Any]:
+    """Reads the newest checkpoint of the only timeline in a directory. It is empty before the first."""
+    paths = glob.glob(f"{directory}/checkpoints-2/*/*/*/*")
+    checkpoint: dict[str, Any] = json.loads(Path(min(paths)).read_text()) if paths else {}
+    return checkpoint
 
 
 def moments(place: Place, history: Sequence[oracle.Transaction], count: int, seed: int) -> list[int]:

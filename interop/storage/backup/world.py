@@ -47,9 +47,9 @@ class World:
         return [member.port for member in self.members if member.process]
 
     def mark(self) -> dict[str, Any]:
-        """What the archive says of itself: the newest mark."""
-        names = self.storage.names("ensemble/")
-        marks = [json.loads(self.storage.get(name)) for name in names if name.endswith("/mark")]
+        """The newest checkpoint of all timelines."""
+        newest = {name.split("/")[2]: name for name in reversed(self.storage.names("ensemble/checkpoints-2/"))}
+        marks = [json.loads(self.storage.get(name)) for name in newest.values()]
         return max(marks, key=lambda mark: mark["time_ms"], default={})
 
     def archived(self) -> int:

@@ -3,10 +3,10 @@
 import glob
 import json
 import os
-from pathlib import Path
 
 from harness.expect import eventually, note, require, same
 from harness.server import Server
+from storage.backup.tool import newest_checkpoint
 
 from .follower import SUPER, read_from
 
@@ -26,8 +26,7 @@ def test_purged_changes_come_from_the_backup(folder):
     server = Server(folder, "z", settings, admin=True)
 
     def archived() -> int:
-        marks = glob.glob(os.path.join(archive, "**", "mark"), recursive=True)
-        return max((int(json.loads(Path(mark).read_text())["zxid"], 16) for mark in marks), default=0)
+        return int(newest_checkpoint(archive).get("zxid", "0"), 16)
 
     client = server.start().wait_ready().client()
     client.create("/first")

@@ -75,6 +75,7 @@ pub trait Host {
         timeline: &Timeline,
     ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError>;
 
+    /// Stores the checkpoint after the one that this host has last read or written.
     async fn write_checkpoint(
         &self,
         timeline: &Timeline,

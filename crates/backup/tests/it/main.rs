@@ -1,7 +1,7 @@
 //! Tests backups against real storage locations.
 
+mod checkpoints;
 mod clones;
-mod immutable;
 mod lineage;
 mod listings;
 mod retention;

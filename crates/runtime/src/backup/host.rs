@@ -115,7 +115,7 @@ impl Host for ServerHost {
         details: CheckpointDetails,
     ) -> Result<(), BackupError> {
         disk_space::check(&self.config.place, &self.server)?;
-        internal::write_checkpoint(&self.archive, timeline, checkpoint, details).await
+        internal::append_checkpoint(&self.archive, timeline, checkpoint, details).await
     }
 
     async fn list_log(

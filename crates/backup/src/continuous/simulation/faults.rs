@@ -64,7 +64,9 @@ pub(super) async fn run(simulation: Rc<Simulation>) {
             operator.start_clone().await;
         }
         let kind = match scenario {
-            Scenario::Clones => Scenario::ALL[operator.act(|world| world.below(2)) as usize],
+            Scenario::Clones | Scenario::MixedReleases => {
+                Scenario::ALL[operator.act(|world| world.below(2)) as usize]
+            }
             Scenario::Everything => Scenario::ALL[operator.act(|world| world.below(6)) as usize],
             _ => scenario,
         };

@@ -7,8 +7,11 @@ use zooid_proto::Compression;
 use zooid_proto::zxid::{counter, make};
 
 use super::Simulation;
+use super::objects::timeline_of;
+use super::scenario::Scenario;
 use super::world::{ORIGINAL, RETENTION_MS, StoredTimeline, Txn, World, find, last_upto};
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
+use crate::checkpoint_store::{CheckpointObjects, CheckpointStore, FORMAT_1_FLAG, mark_name};
 use crate::continuous::host::{Clock, Host, LogUpload, SnapshotRequest};
 use crate::continuous::member::Member;
 use crate::coverage::LogCoverage;
@@ -22,6 +25,8 @@ pub(super) struct SimulatedHost {
     simulation: Rc<Simulation>,
     server: usize,
     keys: EncryptionKeys,
+    /// `None` in a process of release 0.1.3.
+    checkpoints: Option<CheckpointStore>,
     /// The snapshot in progress, and when its upload ends.
     snapshot: Option<(BackupObject, i64)>,
     /// The result of the retention pass, and when it ends.
@@ -30,7 +35,12 @@ pub(super) struct SimulatedHost {
 
 impl SimulatedHost {
     pub(super) fn new(simulation: Rc<Simulation>, server: usize) -> SimulatedHost {
+        let is_earlier_release = {
+            let world = &mut simulation.world.borrow_mut();
+            world.scenario == Scenario::MixedReleases && world.chance(40)
+        };
         SimulatedHost {
+            checkpoints: (!is_earlier_release).then(CheckpointStore::default),
             simulation,
             server,
             keys: EncryptionKeys::default(),
@@ -71,7 +81,7 @@ impl SimulatedHost {
         result.filter(|_| !fails).ok_or_else(error)
     }
 
-    async fn put(
+    async fn store(
         &self,
         timeline: &Timeline,
         what: String,
@@ -125,6 +135,41 @@ fn coverage(world: &World, timeline: &Timeline, after: i64, upto: i64) -> (LogCo
         .count();
     coverage.end_group();
     (coverage, names)
+}
+
+impl CheckpointObjects for SimulatedHost {
+    async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError> {
+        // The model has no immutable bucket.
+        if name == FORMAT_1_FLAG {
+            return Ok(None);
+        }
+        let read = |world: &mut World| {
+            let stored = world.bucket.timelines.get(&timeline_of(name))?;
+            stored.objects.get(name).cloned()
+        };
+        self.request(false, read).await
+    }
+
+    async fn put(&self, name: &str, text: &str) -> Result<(), BackupError> {
+        let what = format!("{name} {}", text.trim_end());
+        self.store(&timeline_of(name), what, |stored| {
+            stored.store_checkpoint(name, text)
+        })
+        .await
+    }
+
+    /// A listing of one key takes as long as any small request.
+    async fn newest(&self, directory: &str) -> Result<Option<String>, BackupError> {
+        let list = |world: &mut World| {
+            let stored = world.bucket.timelines.get(&timeline_of(directory))?;
+            stored.first_name(directory)
+        };
+        self.request(false, list).await
+    }
+
+    fn random(&self) -> Result<u32, BackupError> {
+        Ok(self.world(|world| world.below(1 << 32)) as u32)
+    }
 }
 
 impl Host for SimulatedHost {
@@ -225,8 +270,13 @@ impl Host for SimulatedHost {
         &self,
         timeline: &Timeline,
     ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
-        let read = |world: &mut World| world.bucket.timelines.get(timeline)?.checkpoint.clone();
-        let (checkpoint, details) = self.request(false, read).await?.unzip();
+        let (checkpoint, details) = match &self.checkpoints {
+            Some(store) => store.read(self, timeline).await?,
+            None => {
+                (self.get(&mark_name(timeline)).await?).and_then(|it| StoredCheckpoint::decode(&it))
+            }
+        }
+        .unzip();
         Ok((checkpoint, details.unwrap_or_default()))
     }
 
@@ -236,17 +286,13 @@ impl Host for SimulatedHost {
         checkpoint: StoredCheckpoint,
         details: CheckpointDetails,
     ) -> Result<(), BackupError> {
-        let what = format!(
-            "checkpoint {:#x} {} {:x?} {:?}",
-            checkpoint.mark.zxid,
-            checkpoint.is_complete(),
-            details.contents,
-            checkpoint.continued_in
-        );
-        self.put(timeline, what, |stored| {
-            stored.checkpoint = Some((checkpoint, details))
-        })
-        .await
+        match &self.checkpoints {
+            Some(store) => store.write(self, timeline, (checkpoint, details)).await,
+            None => {
+                self.put(&mark_name(timeline), &checkpoint.encode(&details))
+                    .await
+            }
+        }
     }
 
     async fn list_log(
@@ -317,7 +363,7 @@ impl Host for SimulatedHost {
         };
         let segment = object(timeline, kind, last);
         let key = (first.zxid, after, last.zxid, segment.checksum);
-        self.put(timeline, format!("log {key:x?}"), |stored| {
+        self.store(timeline, format!("log {key:x?}"), |stored| {
             drop(stored.segments.insert(key, segment.clone()))
         })
         .await?;
@@ -348,7 +394,7 @@ impl Host for SimulatedHost {
             return Ok(None);
         };
         let key = (snapshot.zxid(), snapshot.checksum);
-        self.put(timeline, format!("snapshot {key:x?}"), |stored| {
+        self.store(timeline, format!("snapshot {key:x?}"), |stored| {
             stored.snapshots.entry(key).or_insert(snapshot.clone());
         })
         .await?;

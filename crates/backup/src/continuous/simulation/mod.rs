@@ -7,6 +7,7 @@ mod checks;
 mod faults;
 mod host;
 mod lost_backup;
+mod objects;
 mod scenario;
 mod world;
 
@@ -162,6 +163,14 @@ fn seeds() {
         violations.len()
     );
     assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+#[test]
+fn members_of_release_0_1_3_share_the_timeline() {
+    let seeds = std::env::var("SEEDS").map_or(20, |it| it.parse().unwrap());
+    for seed in 0..seeds {
+        run_scenario(seed, Scenario::MixedReleases).unwrap_or_else(|it| panic!("{it}"));
+    }
 }
 
 #[test]

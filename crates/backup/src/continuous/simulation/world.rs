@@ -60,6 +60,9 @@ pub(super) struct Server {
 
 #[derive(Debug, Default)]
 pub(super) struct StoredTimeline {
+    /// The objects that hold checkpoints, by name.
+    pub(super) objects: BTreeMap<String, Vec<u8>>,
+    /// The newest checkpoint in them.
     pub(super) checkpoint: Option<(StoredCheckpoint, CheckpointDetails)>,
     /// By the zxids in their names. An object's checksum is that of its last transaction.
     pub(super) segments: BTreeMap<(i64, i64, i64, u32), BackupObject>,

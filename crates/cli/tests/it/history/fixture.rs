@@ -209,7 +209,8 @@ fn objects(path: PathBuf) -> Vec<PathBuf> {
 }
 
 fn checkpoint(path: &Path) -> Option<i64> {
-    let bytes = path.ends_with("mark").then(|| fs::read(path).ok())??;
+    let is_checkpoint = path.iter().any(|part| part == "checkpoints-2");
+    let bytes = is_checkpoint.then(|| fs::read(path).ok())??;
     let mark: Value = serde_json::from_slice(&bytes).ok()?;
     zooid_model::id::parse_id(mark["zxid"].as_str()?)
 }

@@ -752,6 +752,7 @@ async fn a_missing_log_segment_stops_a_restore_into_a_directory() {
     for has_checkpoint in [true, false] {
         if !has_checkpoint {
             fs::remove_file(middle.with_file_name("mark")).expect("it exists");
+            fs::remove_dir_all(location.join("checkpoints-2")).expect("it exists");
         }
         let new = dir.path().join(has_checkpoint.to_string());
         let refused = restore(&location, &new, &["--myid", "7"]);
