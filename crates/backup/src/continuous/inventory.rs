@@ -7,13 +7,16 @@ use zooid_proto::zxid::counter;
 use super::host::{Host, LogUpload};
 use crate::catalog::TimelineEntry;
 use crate::checkpoint::{Contents, Predecessor};
-use crate::coverage::{Gap, MAX_GAPS};
+use crate::coverage::{Gap, LogCoverage, MAX_GAPS};
 use crate::error::BackupError;
 use crate::key_history::KeyHistory;
 use crate::lineage::HistoryPosition;
 use crate::mutations::Rule;
 use crate::names::{BackupObject, Timeline};
 use crate::retention::FullListing;
+
+/// How many transactions before the newest snapshot a segment that ends after it is assumed to begin, at most.
+const LOOK_BACK_ENTRIES: i64 = 1 << 16;
 
 /// What a member knows of the objects of its timeline.
 #[derive(Debug)]
@@ -49,9 +52,7 @@ impl Inventory {
         zxid: i64,
         time_ms: i64,
     ) -> Result<(), BackupError> {
-        let tail = host
-            .list_log(&self.timeline, self.listed_after, i64::MAX)
-            .await?;
+        let tail = self.list_tail(host, zxid).await?;
         let known = [self.contents.gaps.clone(), tail.gaps_upto(zxid, time_ms)].concat();
         self.set_gaps(known);
         self.has_conflict |= tail.has_conflict();
@@ -64,6 +65,22 @@ impl Inventory {
             self.listed_after = self.last_segment.as_ref().map_or(zxid, BackupObject::zxid);
         }
         self.recheck_gaps(host).await
+    }
+
+    /// Lists the end of a log that should reach `zxid`. A segment that spans the start of the listing sorts before it, so
+    /// a gap there counts only after a look at the earlier names.
+    async fn list_tail(&self, host: &impl Host, zxid: i64) -> Result<LogCoverage, BackupError> {
+        let (timeline, start) = (&self.timeline, self.listed_after);
+        let tail = host.list_log(timeline, start, i64::MAX).await?;
+        if tail.gaps_upto(zxid, 0).iter().all(|gap| gap.after != start) {
+            return Ok(tail);
+        }
+        let from = start.min(self.contents.snapshot_zxid) - LOOK_BACK_ENTRIES;
+        let earlier = host.list_log(timeline, from.max(0), start).await?;
+        match earlier.last().filter(|it| it.upto() > start) {
+            Some(spanning) => host.list_log(timeline, spanning.zxid(), i64::MAX).await,
+            None => Ok(tail),
+        }
     }
 
     /// Returns the newest snapshot. Records the loss of all snapshots as a gap, and removes that gap if they return.

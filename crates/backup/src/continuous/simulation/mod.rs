@@ -175,7 +175,7 @@ fn members_of_release_0_1_3_share_the_timeline() {
 
 #[test]
 fn seeds_that_have_found_a_fault_pass() {
-    for seed in [2143, 2295, 2442, 3733, 5373, 8702] {
+    for seed in [634, 2143, 2295, 2442, 3733, 5373, 8702] {
         run(seed).unwrap();
     }
 }
@@ -188,21 +188,21 @@ fn the_absence_of_each_rule_is_noticed() {
         (Rule::QuorumBeforeForeign, 4),
         (Rule::AbsentWriterIsReplaced, 0),
         (Rule::ConnectedWriterIsAwaited, 11),
-        (Rule::MemberWithLogGoesFirst, 18),
+        (Rule::MemberWithLogGoesFirst, 34),
         (Rule::ClaimIsReadBack, 0),
         (Rule::MembersBeginInTurn, 1),
         (Rule::UnknownTimelineIsAwaited, 2),
-        (Rule::YoungerTwinEnds, 183),
-        (Rule::ForeignCheckpointIsLeft, 1054),
-        (Rule::IdleCloneIsLeft, 622),
-        (Rule::MixedTimelineIsClosed, 2671),
-        (Rule::OtherWriterIsReported, 14),
-        (Rule::RestoreAsks, 78),
+        (Rule::YoungerTwinEnds, 831),
+        (Rule::ForeignCheckpointIsLeft, 1302),
+        (Rule::IdleCloneIsLeft, 3790),
+        (Rule::MixedTimelineIsClosed, 911),
+        (Rule::OtherWriterIsReported, 46),
+        (Rule::RestoreAsks, 94),
         (Rule::SnapshotAfterGap, 5),
-        (Rule::GapsAreFilled, 2293),
+        (Rule::GapsAreFilled, 2717),
         (Rule::GapsAreRecorded, 5),
-        (Rule::PredecessorIsRecorded, 101),
-        (Rule::StoppingMemberUploads, 17),
+        (Rule::PredecessorIsRecorded, 109),
+        (Rule::StoppingMemberUploads, 33),
     ];
     let unnoticed = rules.into_iter().filter(|&(rule, first)| {
         DISABLED.set(Some(rule));
