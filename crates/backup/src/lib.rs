@@ -43,6 +43,7 @@ mod local_log;
 mod location;
 mod log_segment;
 mod mutations;
+mod name_sorter;
 mod names;
 mod point_in_time;
 mod replay;

@@ -5,9 +5,9 @@
 
 use crate::bucket_url::{NameRange, ObjectEntry, Visitor};
 use crate::error::{BackupError, REMOVING};
+use crate::name_sorter::{NameSorter, SortedNames};
 use crate::store::{self, BucketStore};
 use percent_encoding::percent_decode_str;
-use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::ops::ControlFlow;
@@ -27,9 +27,6 @@ const SYNC_INTERVAL_BYTES: usize = 2 << 20;
 
 /// Upper bound in bytes on the size of a metadata object.
 const MAX_METADATA_LEN: u64 = 64 << 10;
-
-/// A directory is read again for each batch of this many names, because it returns them unsorted.
-const MAX_SORTED_NAMES: usize = 32 << 10;
 
 /// A storage location.
 #[derive(Debug)]
@@ -115,9 +112,8 @@ impl Location {
                 after,
                 ..NameRange::all(directory)
             };
-            let names =
-                next_names(root, range).map_err(|error| self.failed("list", directory, error))?;
-            return Ok(Vec::from_iter(names));
+            let names = sorted_names(root, range).and_then(Iterator::collect);
+            return names.map_err(|error| self.failed("list", directory, error));
         }
         // A listing with a delimiter cannot pass a key such as `a//b`, so each request skips one subdirectory.
         let mut entries = Vec::new();
@@ -312,43 +308,30 @@ fn visit_files(
     range: NameRange<'_>,
     visit: Visitor<'_, ObjectEntry>,
 ) -> io::Result<ControlFlow<()>> {
-    let mut after = range.after.map(str::to_owned);
-    loop {
-        let mut files = next_names(
-            root,
-            NameRange {
-                after: after.as_deref(),
-                ..range
-            },
-        )?;
-        for file in &files {
-            let name = format!("{}/{file}", range.directory);
-            let flow = match fs::metadata(root.join(&name)) {
-                // The file was removed after the directory was read.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(error),
-                Ok(meta) if meta.is_dir() => visit_files(root, NameRange::all(&name), visit)?,
-                Ok(meta) => visit(ObjectEntry {
-                    name,
-                    bytes: meta.len(),
-                }),
-            };
-            if flow.is_break() {
-                return Ok(flow);
-            }
+    for file in sorted_names(root, range)? {
+        let name = format!("{}/{}", range.directory, file?);
+        let flow = match fs::metadata(root.join(&name)) {
+            // The file was removed after the directory was read.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => return Err(error),
+            Ok(meta) if meta.is_dir() => visit_files(root, NameRange::all(&name), visit)?,
+            Ok(meta) => visit(ObjectEntry {
+                name,
+                bytes: meta.len(),
+            }),
+        };
+        if flow.is_break() {
+            return Ok(flow);
         }
-        if files.len() < MAX_SORTED_NAMES {
-            return Ok(ControlFlow::Continue(()));
-        }
-        after = files.pop_last();
     }
+    Ok(ControlFlow::Continue(()))
 }
 
-/// Returns the first [`MAX_SORTED_NAMES`] entries of a range, and removes abandoned temporary files.
-fn next_names(root: &Path, range: NameRange<'_>) -> io::Result<BTreeSet<String>> {
-    let mut names = BTreeSet::new();
+/// Returns the entries of a range, and removes abandoned temporary files.
+fn sorted_names(root: &Path, range: NameRange<'_>) -> io::Result<SortedNames> {
+    let mut names = NameSorter::default();
     let entries = match fs::read_dir(root.join(range.directory)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(names),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return names.finish(),
         entries => entries?,
     };
     for entry in entries {
@@ -360,13 +343,10 @@ fn next_names(root: &Path, range: NameRange<'_>) -> io::Result<BTreeSet<String>>
                 let _ = fs::remove_file(entry.path());
             }
         } else if name.starts_with(range.prefix) && Some(name.as_str()) > range.after {
-            names.insert(name);
-            if names.len() > MAX_SORTED_NAMES {
-                names.pop_last();
-            }
+            names.push(name)?;
         }
     }
-    Ok(names)
+    names.finish()
 }
 
 fn age_of(meta: &fs::Metadata) -> Option<Duration> {
