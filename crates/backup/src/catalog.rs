@@ -416,14 +416,7 @@ impl TimelineEntry {
             PointInTime::Time(ms) => (span.from_ms..=span.upto_ms).contains(ms),
         };
         let span = self.spans.iter().rev().find(|span| covers(span))?;
-        let fits = |snapshot: &&BackupObject| {
-            span.has(snapshot)
-                && match at {
-                    PointInTime::Latest => true,
-                    PointInTime::Zxid(zxid) => snapshot.upto() <= *zxid,
-                    PointInTime::Time(ms) => snapshot.time_ms() <= *ms,
-                }
-        };
+        let fits = |snapshot: &&BackupObject| span.has(snapshot) && snapshot.is_at_or_before(at);
         let snapshot = self.snapshots.iter().rev().find(fits)?;
         let enough = |piece: &BackupObject| match at {
             PointInTime::Latest => false,
@@ -546,6 +539,15 @@ impl BackupObject {
             BackupObjectKind::Piece { last, .. } => {
                 last <= base.zxid() && newest.is_some_and(|it| last < it.zxid)
             }
+        }
+    }
+
+    /// Whether the object has no transaction after `at`.
+    pub(crate) fn is_at_or_before(&self, at: &PointInTime) -> bool {
+        match at {
+            PointInTime::Latest => true,
+            PointInTime::Zxid(zxid) => self.upto() <= *zxid,
+            PointInTime::Time(ms) => self.time_ms() <= *ms,
         }
     }
 

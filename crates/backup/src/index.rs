@@ -45,6 +45,35 @@ impl Repository {
         Ok(self.list(detail)?.into_catalog(&checkpoints))
     }
 
+    /// Adds to a catalog what was stored after the end of its log. It misses other changes of the log, so it returns
+    /// `None` if a new gap appears.
+    pub(crate) fn extend_catalog(&self, known: &Catalog) -> Result<Option<Catalog>, BackupError> {
+        let (mut listing, mut checkpoints) = (Listing::default(), BTreeMap::new());
+        for timeline in self.timelines(None)? {
+            let checkpoint = self.read_checkpoint(&timeline)?.map(|(read, _)| read);
+            listing.objects.extend(self.snapshots(&timeline, 0)?);
+            let line = known.timelines.iter().find(|it| it.timeline == timeline);
+            let segments = line.map_or(&[][..], |it| &it.pieces);
+            listing.objects.extend_from_slice(segments);
+            let end = segments.iter().map(BackupObject::upto).max().unwrap_or(0);
+            let mut added = LogRanges::new();
+            self.visit_segments(&timeline, end, &mut |segment| {
+                added.add(segment);
+                ControlFlow::Continue(())
+            })?;
+            listing.objects.extend(added.finish());
+            checkpoints.insert(timeline, checkpoint);
+        }
+        let extended = listing.into_catalog(&checkpoints);
+        let gaps = |it: &Catalog| {
+            it.timelines
+                .iter()
+                .map(|line| line.gaps.len())
+                .sum::<usize>()
+        };
+        Ok((gaps(&extended) <= gaps(known)).then_some(extended))
+    }
+
     /// Returns the part of the catalog from which a replay can reach `zxid`, and continue. Of a timeline that has
     /// ended before that part, it has only the last snapshot.
     pub(crate) fn catalog_from(&self, zxid: i64) -> Result<Catalog, BackupError> {
@@ -78,7 +107,7 @@ impl Repository {
 
     /// Returns a zxid after which the segment begins that continues the last of `snapshots`. Names can only be
     /// listed forwards, so it tries ever earlier ones.
-    fn start_of_log(
+    pub(crate) fn start_of_log(
         &self,
         timeline: &Timeline,
         snapshots: &[BackupObject],

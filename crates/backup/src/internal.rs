@@ -10,6 +10,7 @@ pub use crate::local_log::is_logged;
 pub use crate::retention::FullListing;
 pub use crate::timeline_relations::TimelineRelations;
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -32,6 +33,35 @@ pub mod continuous {
 /// Builds a catalog in bounded memory: one segment, which is no object, stands for each range of the log. This call blocks.
 pub fn outline(archive: &Archive) -> Result<Catalog, BackupError> {
     archive.inner.catalog(Detail::Ranges)
+}
+
+/// Adds the newest objects to an [`outline`]. Returns `None` if a new one is needed. This call blocks.
+pub fn extend_outline(archive: &Archive, known: &Catalog) -> Result<Option<Catalog>, BackupError> {
+    archive.inner.extend_catalog(known)
+}
+
+/// Builds a catalog that has only the log for restoring `at`, or the end of a timeline. This call blocks.
+pub fn catalog_at(
+    archive: &Archive,
+    at: &PointInTime,
+    timeline: Option<&Timeline>,
+) -> Result<Catalog, BackupError> {
+    archive.inner.catalog_at(at, timeline)
+}
+
+/// Passes the segments of a timeline that begin after a zxid to `visit`. This call blocks.
+pub fn visit_segments(
+    archive: &Archive,
+    timeline: &Timeline,
+    after: i64,
+    visit: &mut dyn FnMut(&BackupObject),
+) -> Result<(), BackupError> {
+    archive
+        .inner
+        .visit_segments(timeline, after, &mut |segment| {
+            visit(&segment);
+            ControlFlow::Continue(())
+        })
 }
 
 /// Like [`History::open`], for any extent.

@@ -46,6 +46,7 @@ mod mutations;
 mod name_sorter;
 mod names;
 mod point_in_time;
+mod point_index;
 mod replay;
 mod repository;
 mod restore_marker;

@@ -1,6 +1,7 @@
 """The rounds of the continuous backup cost as much in an archive of a year as in one of a day."""
 
 import contextlib
+import json
 import statistics
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from storage.capacity.test_memory_limit import resident_mib
 from .aged_bucket import LOCATION, AgedBucket, environment
 from .storage import replace_environment
 from .test_continuity import status, write, zooid
+from .tool import Place
 
 
 @contextlib.contextmanager
@@ -68,6 +70,30 @@ def test_a_stream_that_resumes_before_the_local_log_lists_no_old_objects(folder)
         done = zooid("changes", "--server", url, "--from", hex(cursor), "--no-follow")
         assert "/third" in done.stdout and "/second" not in done.stdout, done
         assert 0 < bucket.counts["names"] < 100, (bucket.counts, list(bucket.objects))
+
+
+def test_a_restore_and_its_preview_list_no_old_objects(folder):
+    with archiving(folder, 10) as (bucket, _, server):
+        zxid = write(server, "/second")
+        eventually(lambda: any(int(name.split(".")[2][17:], 16) >= zxid for name in list(bucket.objects) if "/log." in name), server.log_tail)
+        bucket.counts.clear()
+        assert server.request("GET", f"/v1/backups?zxid={zxid:#x}").status == 200
+        place = Place(LOCATION, environment(*bucket.server_address))
+        place.run("restore", "--at", hex(zxid), "--data-dir", f"{folder}/restored")
+        place.run("restore", "--into", server.connect_string, "--dry-run")
+        assert 0 < bucket.counts["names"] < 200, bucket.counts
+
+
+@pytest.mark.full
+def test_the_backup_page_lists_old_objects_only_once(folder):
+    with archiving(folder, 3) as (bucket, _, server):
+        def end_ms():
+            return json.loads(server.request("GET", "/v1/backups").text)["to_ms"]
+
+        first = end_ms()
+        bucket.counts.clear()
+        eventually(lambda: end_ms() > first, "the page is refreshed")
+        assert bucket.counts["names"] < 200, bucket.counts
 
 
 def test_status_keeps_the_age_of_the_backup_during_an_outage(folder):

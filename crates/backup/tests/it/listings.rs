@@ -1,7 +1,11 @@
 //! Compares the listings that need bounded memory with the whole catalog.
 
-use zooid_backup::internal::{Extent, list_timelines, open_history, outline, visit_slices};
-use zooid_backup::{Archive, BackupObject, EncryptionKeys, PointInTime, Timeline, TimelineEntry};
+use zooid_backup::internal::{
+    Extent, catalog_at, extend_outline, list_timelines, open_history, outline, visit_slices,
+};
+use zooid_backup::{
+    Archive, BackupObject, Catalog, EncryptionKeys, PointInTime, Timeline, TimelineEntry,
+};
 use zooid_proto::Compression;
 
 use crate::support::{BEGIN, piece, snapshot, time_of};
@@ -54,6 +58,84 @@ async fn an_outline_has_the_ranges_of_the_catalog() {
             .await
             .unwrap(),
         []
+    );
+}
+
+#[tokio::test]
+async fn an_extended_outline_equals_a_new_one_until_a_gap_appears() {
+    let dir = tempfile::tempdir().unwrap();
+    let (archive, line) = archive(dir.path()).await;
+    let known = outline(&archive).unwrap();
+    archive
+        .put_segment(&line.timeline, piece(60, 70))
+        .await
+        .unwrap();
+    let extended = extend_outline(&archive, &known).unwrap().unwrap();
+    let summary = |it: &TimelineEntry| (it.spans.clone(), it.gaps.clone(), it.bytes);
+    assert_eq!(
+        summary(&extended.timelines[0]),
+        summary(&outline(&archive).unwrap().timelines[0])
+    );
+
+    let file = snapshot(dir.path(), 80, Compression::Plain);
+    archive
+        .put_snapshot(&line.timeline, &file, time_of(80))
+        .await
+        .unwrap();
+    assert!(extend_outline(&archive, &extended).unwrap().is_none());
+}
+
+#[tokio::test]
+async fn the_catalog_of_a_point_answers_like_the_whole_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("backup").display().to_string();
+    let archive = Archive::open(&place, EncryptionKeys::default()).unwrap();
+    let timeline = Timeline::begin(BEGIN);
+    for zxid in [0, 1050, 2500, 3000, 4000, 5000] {
+        let file = snapshot(dir.path(), zxid, Compression::Plain);
+        archive
+            .put_snapshot(&timeline, &file, time_of(zxid))
+            .await
+            .unwrap();
+    }
+    // A long segment that begins well before a snapshot covers 2600 to 2800. Nothing covers 3500 to 3600.
+    let short = (0..5500)
+        .step_by(100)
+        .filter(|it| ![2600, 2700, 3500].contains(it));
+    for (after, last) in short.map(|it| (it, it + 100)).chain([(2000, 2800)]) {
+        archive
+            .put_segment(&timeline, piece(after, last))
+            .await
+            .unwrap();
+    }
+    let whole = archive.catalog().await.unwrap();
+    // Two chains may reach a point through different segments.
+    let answer = |catalog: &Catalog, at, zxid: i64| {
+        let chain = catalog.chain(&at, None).map_err(|it| it.to_string())?;
+        let end = chain.pieces.last().unwrap_or(&chain.snapshot).upto();
+        Ok::<_, String>((chain.snapshot.zxid(), end.min(zxid)))
+    };
+    for zxid in (-50..5600).step_by(50) {
+        for at in [
+            PointInTime::Zxid(zxid),
+            PointInTime::Time(time_of(zxid) + 1),
+        ] {
+            let partial = catalog_at(&archive, &at, None).unwrap();
+            assert_eq!(answer(&partial, at, zxid), answer(&whole, at, zxid), "{at}");
+            assert_eq!(
+                answer(&partial, PointInTime::Latest, i64::MAX),
+                Ok((5000, 5500))
+            );
+        }
+    }
+    let names = |at| {
+        catalog_at(&archive, &at, None).unwrap().timelines[0]
+            .pieces
+            .len()
+    };
+    assert_eq!(
+        [PointInTime::Latest, PointInTime::Zxid(1150)].map(names),
+        [7, 11]
     );
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use serde::Serialize;
-use zooid_backup::{PointInTime, TimelineEntry};
+use zooid_backup::internal::catalog_at;
+use zooid_backup::{Archive, PointInTime, TimelineEntry};
 use zooid_config::internal::CARRIED_OVER;
 use zooid_history::replay_chain;
 use zooid_model::id::HexId;
@@ -159,6 +160,22 @@ pub(crate) async fn to_directory_with(
     restored
 }
 
+/// Runs a blocking step that chooses other objects.
+async fn bypass(
+    mut selection: SelectedObjects,
+    archive: &Archive,
+    step: impl FnOnce(&mut SelectedObjects, &Archive) -> anyhow::Result<Option<RestoreWarning>>
+    + Send
+    + 'static,
+    notify: &mut dyn FnMut(RestoreWarning),
+) -> anyhow::Result<SelectedObjects> {
+    let archive = archive.clone();
+    let run = move || (step(&mut selection, &archive), selection);
+    let (warning, selection) = tokio::task::spawn_blocking(run).await?;
+    warning?.into_iter().for_each(notify);
+    Ok(selection)
+}
+
 /// Replaces the data in the locked directories. `record` lists the files that they hold now.
 async fn fill(
     backup: &BackupSource,
@@ -170,16 +187,20 @@ async fn fill(
 ) -> anyhow::Result<RestoredDirectory> {
     let dirs = &options.dirs;
     let archive = backup.open()?;
-    let catalog = archive.catalog().await?;
-    // Other timelines may have continued from the same point, and their epochs must not be reused.
-    for stored in catalog.timelines.iter().flat_map(TimelineEntry::objects) {
-        used.add(zxid::epoch(stored.upto()), Some(stored.time_ms()));
-    }
     let select = {
         let (archive, at, backup) = (archive.clone(), *at, backup.clone());
-        move || SelectedObjects::new(&archive, catalog, &at, &backup)
+        move || SelectedObjects::new(&archive, &at, &backup)
     };
     let mut selection = tokio::task::spawn_blocking(select).await??;
+    // Other timelines may have continued from the same point, and their epochs must not be reused.
+    for stored in selection
+        .catalog
+        .timelines
+        .iter()
+        .flat_map(TimelineEntry::objects)
+    {
+        used.add(zxid::epoch(stored.upto()), Some(stored.time_ms()));
+    }
     selection.require_complete(|point| {
         let (backup, target) = (backup.options(), options.words());
         format!("run:\n  zooid restore {backup} {point} {target}")
@@ -190,9 +211,12 @@ async fn fill(
     let mut rules = Ok(GuardedNodes::default());
     if !(options.exact || is_newest) {
         let newest = selection.newest_of_history(&archive).await?;
-        let chosen = policy_at
-            .map(|at| selection.catalog.chain(&at, backup.timeline.as_ref()))
-            .transpose()?;
+        let choose = {
+            let (archive, timeline) = (archive.clone(), backup.timeline.clone());
+            move |at| catalog_at(&archive, &at, timeline.as_ref())?.chain(&at, timeline.as_ref())
+        };
+        let chosen =
+            tokio::task::spawn_blocking(move || policy_at.map(choose).transpose()).await??;
         let archive = archive.clone();
         let read =
             move |chain| replay_chain(&archive, &chain, None).map(|it| GuardedNodes::of(&it.tree));
@@ -216,7 +240,10 @@ async fn fill(
         let unpacked = match archive.unpack(&selection.chain, dirs).await {
             Ok(unpacked) => unpacked,
             Err(error) => {
-                selection.bypass_damaged_object(error, notify)?;
+                let step = |it: &mut SelectedObjects, archive: &_| {
+                    it.bypass_damaged_object(archive, error)
+                };
+                selection = bypass(selection, &archive, step, notify).await?;
                 continue;
             }
         };
@@ -225,16 +252,16 @@ async fn fill(
         let mismatch = match RecoveredState::read_with(dirs, !selection.is_verified) {
             Err(error) if matches!(error.downcast_ref(), Some(RecoveryError::Digest(_))) => error,
             Ok(state) if state.is_inexact => {
-                selection.bypass_inexact_snapshot()?;
+                let step = |it: &mut SelectedObjects, archive: &_| {
+                    it.bypass_inexact_snapshot(archive).map(|()| None)
+                };
+                selection = bypass(selection, &archive, step, notify).await?;
                 continue;
             }
             state => break (unpacked, state?),
         };
-        let archive = archive.clone();
-        let bypass = move || (selection.bypass_mismatch(&archive, mismatch), selection);
-        let warning;
-        (warning, selection) = tokio::task::spawn_blocking(bypass).await?;
-        warning?.into_iter().for_each(&mut *notify);
+        let step = |it: &mut SelectedObjects, archive: &_| it.bypass_mismatch(archive, mismatch);
+        selection = bypass(selection, &archive, step, notify).await?;
     };
     let rules = match rules {
         Ok(rules) => rules,

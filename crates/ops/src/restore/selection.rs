@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use serde::Serialize;
-use zooid_backup::internal::{TimelineRelations, needs_other_key};
+use zooid_backup::internal::{TimelineRelations, catalog_at, needs_other_key, visit_segments};
 use zooid_backup::{
     Archive, BackupError, BackupObject, BackupObjectKind, Catalog, EncryptionKeys, PointInTime,
     RestoreChain, Timeline, TimelineEntry,
@@ -82,6 +82,8 @@ pub enum RestoreWarning {
 pub(super) struct SelectedObjects {
     /// The catalog without the objects found to be damaged.
     pub(super) catalog: Catalog,
+    /// Set while the catalog has only the log for the restore point, and for the end of each timeline.
+    is_partial: bool,
     pub(super) chain: RestoreChain,
     /// Set if the chain is accepted, although the digest at the restore point is wrong.
     pub(super) is_verified: bool,
@@ -94,17 +96,18 @@ impl SelectedObjects {
     /// No timeline covers `at`, or several do and `backup` does not choose one.
     pub(super) fn new(
         archive: &Archive,
-        catalog: Catalog,
         at: &PointInTime,
         backup: &BackupSource,
     ) -> anyhow::Result<SelectedObjects> {
+        let timeline = backup.timeline.as_ref();
+        let catalog = catalog_at(archive, at, timeline)?;
         if catalog.timelines.is_empty() {
             bail!("{} holds no backup: check --backup", backup.location);
         }
-        let timeline = backup.timeline.as_ref();
         let chain = catalog.chain(at, timeline)?;
         let selection = SelectedObjects {
             catalog,
+            is_partial: true,
             chain,
             is_verified: false,
         };
@@ -112,6 +115,17 @@ impl SelectedObjects {
             selection.require_unambiguous(archive)?;
         }
         Ok(selection)
+    }
+
+    /// Lists all names, to find another way to the restore point. Blocks.
+    pub(super) fn load_whole_catalog(&mut self, archive: &Archive) -> anyhow::Result<&Catalog> {
+        if self.is_partial {
+            let catalog = archive.catalog_now()?;
+            // The timeline may have been deleted meanwhile.
+            catalog.chain(&self.chain.at, Some(&self.chain.timeline))?;
+            (self.catalog, self.is_partial) = (catalog, false);
+        }
+        Ok(&self.catalog)
     }
 
     /// Fails if transactions between the chain and the requested point are missing. `advice` turns the options that
@@ -212,15 +226,15 @@ impl SelectedObjects {
         Ok(())
     }
 
-    /// Switches to a chain that reaches the same state without the object that `error` names.
+    /// Switches to a chain that reaches the same state without the object that `error` names. Blocks.
     ///
     /// # Errors
     /// `error` is not about a damaged object, or the restore point depends on that object.
     pub(super) fn bypass_damaged_object(
         &mut self,
+        archive: &Archive,
         error: BackupError,
-        notify: &mut dyn FnMut(RestoreWarning),
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Option<RestoreWarning>> {
         let mut names = std::iter::once(&self.chain.snapshot)
             .chain(&self.chain.pieces)
             .map(BackupObject::name);
@@ -234,21 +248,14 @@ impl SelectedObjects {
         let Some(damaged) = damaged else {
             return Err(error.into());
         };
-        let catalog = self.catalog.without(&[damaged]);
+        let catalog = self.load_whole_catalog(archive)?.without(&[damaged]);
         let (at, timeline, end) = (self.chain.at, &self.chain.timeline, end_of(&self.chain));
         // "Latest" must not silently become an earlier state.
         let chain = catalog.chain(&at, Some(timeline)).ok();
         if let Some(chain) = chain.filter(|chain| at != PointInTime::Latest || end_of(chain) >= end)
         {
-            if !needs_key {
-                notify(RestoreWarning::Damaged(error.to_string()));
-            }
-            *self = SelectedObjects {
-                catalog,
-                chain,
-                is_verified: false,
-            };
-            return Ok(());
+            (self.catalog, self.chain, self.is_verified) = (catalog, chain, false);
+            return Ok((!needs_key).then(|| RestoreWarning::Damaged(error.to_string())));
         }
         let lines = catalog
             .timelines
@@ -268,11 +275,12 @@ impl SelectedObjects {
         }
     }
 
-    /// Handles a snapshot that contains part of the transaction after the restore point.
+    /// Handles a snapshot that contains part of the transaction after the restore point. Blocks.
     ///
     /// # Errors
     /// No older snapshot leads to that point, but the next one can be restored.
-    pub(super) fn bypass_inexact_snapshot(&mut self) -> anyhow::Result<()> {
+    pub(super) fn bypass_inexact_snapshot(&mut self, archive: &Archive) -> anyhow::Result<()> {
+        self.load_whole_catalog(archive)?;
         let (timeline, zxid) = (&self.chain.timeline, self.chain.snapshot.upto());
         let older = self.catalog.without(&[self.chain.snapshot.name()]);
         if let Ok(chain) = older.chain(&PointInTime::Zxid(zxid), Some(timeline)) {
@@ -317,6 +325,7 @@ impl SelectedObjects {
         if self.is_verified {
             return Err(mismatch);
         }
+        self.load_whole_catalog(archive)?;
         let (timeline, snapshot) = (Some(&self.chain.timeline), self.chain.snapshot.name());
         let older = self.catalog.without(std::slice::from_ref(&snapshot));
         let older = older.chain(&self.chain.at, timeline).ok();
@@ -365,7 +374,7 @@ impl SelectedObjects {
         };
         let mut last_match = restored_zxid;
         // Segments after the chain are judged by their names, which have the first and last time.
-        for segment in &self.line().pieces {
+        let mut examine = |segment: &BackupObject| {
             if let BackupObjectKind::Piece {
                 first,
                 first_ms,
@@ -380,6 +389,15 @@ impl SelectedObjects {
                     }
                 }
             }
+        };
+        self.line().pieces.iter().for_each(&mut examine);
+        if self.is_partial
+            && visit_segments(archive, &self.chain.timeline, restored_zxid, &mut examine).is_err()
+        {
+            // S3 Express lists only whole directories.
+            let lines = archive.catalog_now()?.timelines.into_iter();
+            let own = lines.filter(|line| line.timeline == self.chain.timeline);
+            own.flat_map(|line| line.pieces).for_each(|it| examine(&it));
         }
         let mut rest = RestoreChain {
             at: PointInTime::Latest,

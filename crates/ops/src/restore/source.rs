@@ -103,8 +103,7 @@ impl Source {
         let (state, timeline, hint) = match self {
             Source::Backup(backup) => {
                 let archive = backup.open()?;
-                let mut selection =
-                    SelectedObjects::new(&archive, archive.catalog_now()?, at, backup)?;
+                let mut selection = SelectedObjects::new(&archive, at, backup)?;
                 // The live tree may have the missing writes, and the restore would revert them.
                 selection.require_complete(|point| format!("restore that with {point}"))?;
                 let state = loop {
@@ -115,23 +114,23 @@ impl Source {
                         !selection.is_verified,
                     ) {
                         Err(error @ ChainError::Inconsistent(_)) => {
-                            if let Some(warning) =
-                                selection.bypass_mismatch(&archive, error.into())?
-                            {
-                                notify(warning);
-                            }
+                            let warning = selection.bypass_mismatch(&archive, error.into())?;
+                            warning.into_iter().for_each(&mut *notify);
                         }
                         Err(ChainError::Backup(error)) => {
-                            selection.bypass_damaged_object(error, notify)?
+                            let warning = selection.bypass_damaged_object(&archive, error)?;
+                            warning.into_iter().for_each(&mut *notify);
                         }
                         Err(error) => return Err(error.into()),
-                        Ok((_, true)) => selection.bypass_inexact_snapshot()?,
+                        Ok((_, true)) => selection.bypass_inexact_snapshot(&archive)?,
                         Ok((state, false)) => break state,
                     }
                 };
                 selection.require_monotonic_time(backup, &archive, state.zxid)?;
                 let is_missing = state.tree.get(path).is_none();
-                let hint = is_missing.then(|| find_in_backup(&archive, &selection.catalog, path));
+                let hint = is_missing.then(|| {
+                    find_in_backup(&archive, selection.load_whole_catalog(&archive)?, path)
+                });
                 (state, Some(selection.chain.timeline.to_string()), hint)
             }
             Source::DataDir { data_dir, log_dir } => {

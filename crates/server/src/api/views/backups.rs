@@ -8,7 +8,8 @@ use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use zooid_backup::{BackupError, PointInTime, TimelineEntry};
+use zooid_backup::internal::{catalog_at, extend_outline, outline};
+use zooid_backup::{Archive, BackupError, Catalog, PointInTime, TimelineEntry};
 use zooid_history::{ChainError, RestoreAction, RestorePreview, replay_chain};
 use zooid_http::axum::http::StatusCode;
 use zooid_model::api::backups::{
@@ -20,6 +21,11 @@ use zooid_runtime::internal::may_reach;
 
 /// How long a listing is reused. Listing an object store costs time and money.
 const LISTING_TTL: Duration = Duration::from_secs(10);
+
+/// For this many times its duration, a listing of all names is only extended by the newest objects. It is repeated
+/// at least hourly, as the writer's is.
+const OUTLINE_TTL_FACTOR: u32 = 100;
+const MAX_OUTLINE_TTL: Duration = Duration::from_secs(3600);
 
 /// The number of snapshots that are listed, newest first.
 const MAX_POINTS: usize = 100;
@@ -35,12 +41,41 @@ const MAX_NAMED_PATH_BYTES: usize = 16 << 10;
 
 /// Caches the last listing of the backup location.
 #[derive(Default)]
-pub(super) struct BackupListingCache(Mutex<Option<(Instant, wire::Backups)>>);
+pub(super) struct BackupListingCache {
+    listing: Mutex<Option<(Instant, wire::Backups)>>,
+    /// The ranges of the backup, and when all its names are listed again.
+    outline: Mutex<Option<(Catalog, Instant)>>,
+}
 
 impl BackupListingCache {
     /// Whether a listing is cached.
     pub(super) fn is_listed(&self) -> bool {
-        self.0.lock().is_some()
+        self.listing.lock().is_some()
+    }
+
+    /// Only the size and the old gaps need all names, so an open page does not list them for each refresh.
+    fn refresh(&self, archive: &Archive) -> Result<wire::Backups, BackupError> {
+        let started = Instant::now();
+        let known = self
+            .outline
+            .lock()
+            .take()
+            .filter(|(_, expires)| started < *expires);
+        let extended = match known {
+            Some((known, expires)) => extend_outline(archive, &known)?.zip(Some(expires)),
+            None => None,
+        };
+        let (catalog, expires) = match extended {
+            Some(extended) => extended,
+            None => {
+                let catalog = outline(archive)?;
+                let ttl = (started.elapsed() * OUTLINE_TTL_FACTOR).min(MAX_OUTLINE_TTL);
+                (catalog, Instant::now() + ttl)
+            }
+        };
+        let listing = list(&catalog.timelines);
+        *self.outline.lock() = Some((catalog, expires));
+        Ok(listing)
     }
 }
 
@@ -59,20 +94,18 @@ pub(super) fn show(
         };
     };
     // The lock is not held while the storage is listed.
-    let cached = cache.0.lock().clone();
+    let cached = cache.listing.lock().clone();
     let listing = match cached {
         Some((at, listing)) if !may_list || at.elapsed() < LISTING_TTL => listing,
         _ => {
-            let listing = match backup::open(config)
-                .and_then(|archive| zooid_backup::internal::outline(&archive))
-            {
-                Ok(catalog) => list(&catalog.timelines),
+            let listing = match backup::open(config).and_then(|archive| cache.refresh(&archive)) {
+                Ok(listing) => listing,
                 Err(error) => wire::Backups {
                     trouble: Some(error.to_string()),
                     ..wire::Backups::default()
                 },
             };
-            *cache.0.lock() = Some((Instant::now(), listing.clone()));
+            *cache.listing.lock() = Some((Instant::now(), listing.clone()));
             listing
         }
     };
@@ -163,7 +196,7 @@ pub(super) fn preview(
                    `zooid restore --dry-run` with the secret key's --key-file";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
     }
-    let catalog = archive.catalog_now().map_err(unreadable)?;
+    let catalog = catalog_at(&archive, at, None).map_err(unreadable)?;
     let chain = catalog.chain(at, None).map_err(unreadable)?;
     // The old tree needs its own limit: after a mass deletion it is much larger than the live one.
     let target = replay_chain(&archive, &chain, Some(limit)).map_err(|error| match error {
