@@ -25,8 +25,9 @@ KEY_ID, SECRET = "trial", "not-a-secret"
 class Storage(Process):
     """MinIO: what it acknowledged is there after a `kill`."""
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, has_object_lock: bool = False) -> None:
         super().__init__(folder)
+        self.has_object_lock = has_object_lock
         self.port = free_port()
         os.makedirs(os.path.join(folder, "data"))
 
@@ -56,7 +57,8 @@ class Storage(Process):
         asked = "&".join(f"{key}={urllib.parse.quote(value, safe='-_.~')}" for key, value in sorted(query.items()))
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
         try:
-            connection.request(method, f"{path}?{asked}", body, signed(method, f"127.0.0.1:{self.port}", path, asked, body))
+            extra = {"x-amz-bucket-object-lock-enabled": "true"} if self.has_object_lock and not name and not query else {}
+            connection.request(method, f"{path}?{asked}", body, signed(method, f"127.0.0.1:{self.port}", path, asked, body, extra))
             reply = connection.getresponse()
             said = reply.read()
         except (OSError, http.client.HTTPException) as error:
@@ -90,12 +92,12 @@ class Storage(Process):
             query["continuation-token"] = more
 
 
-def signed(method: str, host: str, path: str, query: str, body: bytes) -> dict[str, str]:
+def signed(method: str, host: str, path: str, query: str, body: bytes, extra: dict[str, str]) -> dict[str, str]:
     """The headers of a request with version 4 of the signature."""
     now = datetime.datetime.now(datetime.UTC)
     day, moment = now.strftime("%Y%m%d"), now.strftime("%Y%m%dT%H%M%SZ")
     digest = hashlib.sha256(body).hexdigest()
-    headers = {"host": host, "x-amz-content-sha256": digest, "x-amz-date": moment}
+    headers = dict(sorted({"host": host, "x-amz-content-sha256": digest, "x-amz-date": moment, **extra}.items()))
     names = ";".join(headers)
     lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
     asked = f"{method}\n{path}\n{query}\n{lines}\n{names}\n{digest}"
