@@ -1,5 +1,6 @@
 //! The authentication schemes (`ProviderRegistry` in Java), each in its own submodule.
 
+pub(crate) mod assumed;
 mod digest;
 mod ensemble;
 mod ip;

@@ -3,6 +3,7 @@
 pub use crate::account::active::ActiveLimits;
 pub use crate::account::demand::{Demand, demands};
 pub use crate::account::watches::required_watch_bytes;
+pub use crate::auth::assumed::assumed_identities;
 pub use crate::compat::driver::released_disk_job;
 pub use crate::conn::submission::Submission;
 pub use crate::disk::space::{LargeWrite, SpaceProvider};
@@ -17,7 +18,9 @@ pub use crate::sessions::passwords::has_secret_password;
 pub use crate::shared::access_change::AccessChange;
 pub use crate::shared::policy::{PolicyState, waive_session_secret};
 pub use crate::subtree_acls::{
-    DenialCount, LastDenial, MAX_RULE_PATHS, SubtreeAcls, SubtreeRule, validate_rule,
+    AccessExplanation, AccessLoss, AclCheck, AclSource, ClientLosses, DenialCount, Holding,
+    LastDenial, MAX_RULE_PATHS, RuleChange, SubtreeAcls, SubtreeRule, describe_client,
+    explain_access, explain_unmatchable, validate_rule, validate_rule_syntax,
 };
 pub use crate::transfer::guarded::GuardedNodes;
 

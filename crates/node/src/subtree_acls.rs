@@ -5,14 +5,19 @@
 
 mod check;
 mod denials;
+mod explain;
+mod loss;
 mod validation;
 mod writes;
 
 pub(crate) use check::{RequestDenials, SubtreeCheck};
-pub use denials::{DenialCount, LastDenial};
-pub use validation::{MAX_RULE_PATHS, validate_rule};
+pub use denials::{DenialCount, LastDenial, describe_client};
+pub use explain::{AccessExplanation, AclCheck, AclSource, explain_access};
+pub use loss::{AccessLoss, ClientLosses, Holding, RuleChange};
+pub use validation::{MAX_RULE_PATHS, explain_unmatchable, validate_rule, validate_rule_syntax};
 pub(crate) use writes::denied_operation;
 
+use crate::time::ClockReading;
 use crate::{Settings, acl};
 use denials::Denials;
 use hashbrown::HashMap;
@@ -21,7 +26,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_config::internal::SubtreeAcl;
-use zooid_proto::records::{Acl, Id};
+use zooid_proto::records::{Acl, Id, perms};
 use zooid_tree::visit::is_below;
 
 /// The rules of one version of the policy.
@@ -133,6 +138,30 @@ impl SubtreeAcls {
     /// Whether `ids` have any of the permissions `wanted` at `path`. It counts no denial.
     pub fn permits(&self, settings: &Settings, path: &str, wanted: i32, ids: &[Id<'_>]) -> bool {
         (self.enforced(path)).is_none_or(|rule| rule.grants(settings, wanted, ids))
+    }
+
+    /// Whether `ids` may read `path`, and list every node from `top` down to it. It counts no denial.
+    pub fn may_reach(&self, settings: &Settings, top: &str, path: &str, ids: &[Id<'_>]) -> bool {
+        let ancestors = path
+            .match_indices('/')
+            .map(|(slash, _)| &path[..slash.max(1)]);
+        let mut paths = ancestors.filter(|it| it.len() >= top.len()).chain([path]);
+        paths.all(|it| self.permits(settings, it, perms::READ, ids))
+    }
+
+    /// Counts a read outside a client session, if a rule denies it or a trial would.
+    pub fn count_read(
+        &self,
+        settings: &Settings,
+        operation: &str,
+        path: &str,
+        ids: &[Id<'_>],
+        now: ClockReading,
+    ) {
+        let mut rules = self.enforced(path).into_iter().chain(self.trial(path));
+        if let Some(rule) = rules.find(|it| !it.grants(settings, perms::READ, ids)) {
+            rule.record(operation.to_owned(), &check::shortened(path), ids, now);
+        }
     }
 
     /// The rules strictly below a path.

@@ -1,15 +1,21 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
+pub use crate::control::access_check::{
+    AccessDecision, AccessReport, AclKind, CheckAccess, CheckedAcl, DeniedClient, ListDenials,
+    MemberDenials, NODE_OPERATIONS,
+};
 pub use crate::control::policy::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers};
-pub use crate::control::policy_update::{PolicyUpdate, UpdatePolicy};
+pub use crate::control::policy_update::{PathRules, PolicyUpdate, RuleReplacement, UpdatePolicy};
 pub use crate::control::policy_view::{
     AclEntry, DenialView, DescribePolicy, PolicyView, SubtreeAclView,
 };
+pub use crate::control::rule_preview::{AffectedClient, PreviewSubtreeAcls, RulePreview};
 pub use crate::resources::command_memory::{
     MemoryShortage, MemoryWatchdog, require_memory_for_tree,
 };
 pub use crate::resources::memory_monitor::monitor_memory;
 pub use crate::security::file_modes::{is_in_private_directory, readable_secrets};
+pub use crate::security::open_streams::{OpenStream, StreamRegistration};
 pub use crate::settings::reload::messages::PolicyPlan;
 pub use crate::startup::stateful_set::StatefulSet;
 pub use crate::startup::used_invitation::record as record_used_invitation;
@@ -126,6 +132,24 @@ pub fn has_subtree_acls(permissions: &ReadPermissions<'_>) -> bool {
 /// Whether the subtree ACLs let the caller read `path`, and list every node from `top` down to it.
 pub fn may_reach(permissions: &ReadPermissions<'_>, top: &str, path: &str) -> bool {
     permissions.may_reach(top, path)
+}
+
+/// Counts an HTTP read of `path` for the subtree ACL that denies it, or the trial that would.
+pub fn count_denied_read(server: &Server, operation: &str, path: &str, ids: &[Id<'_>]) {
+    if let Some(acls) = zooid_node::internal::subtree_acls(&server.shared) {
+        acls.count_read(
+            server.shared.settings(),
+            operation,
+            path,
+            ids,
+            server.clock.now(),
+        );
+    }
+}
+
+/// Lets previews of the subtree ACLs name the reader of a change stream.
+pub fn register_stream(server: &Server, stream: OpenStream) -> StreamRegistration {
+    server.runtime().open_streams.register(stream)
 }
 
 /// Answers `/metrics` with the query `asked`.

@@ -15,6 +15,15 @@ pub fn holders(watches: &Watches) -> impl Iterator<Item = (ConnId, usize, usize,
     watches.holders()
 }
 
+/// A connection's watched paths from position `start` on, each with whether it has a recursive watch there.
+pub fn watched_paths(
+    watches: &Watches,
+    conn: ConnId,
+    start: usize,
+) -> impl Iterator<Item = (&str, bool)> {
+    watches.paths_of(conn, start)
+}
+
 /// A node's data, even if it is the policy.
 pub fn stored_data<'t>(node: &crate::NodeRef<'t>) -> &'t [u8] {
     node.stored_data().unwrap_or_default()

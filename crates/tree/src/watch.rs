@@ -483,6 +483,18 @@ impl Watches {
         slot.map_or(0, |&slot| self.conns[slot].paths.len())
     }
 
+    /// Returns the paths that a connection watches from position `start` on, each with whether it does so recursively.
+    pub(crate) fn paths_of(
+        &self,
+        conn: ConnId,
+        start: usize,
+    ) -> impl Iterator<Item = (&str, bool)> {
+        self.slots.get(&conn).into_iter().flat_map(move |&slot| {
+            let ids = self.conns[slot].paths.iter().skip(start);
+            ids.map(move |&id| (&*self.paths[id].path, self.flags(id, slot) & RECURSIVE != 0))
+        })
+    }
+
     /// What a connection watches, and how; of many paths some: `most` of them, or as many as first reach 1 MiB.
     pub fn of_connection(&self, conn: ConnId, most: usize) -> Vec<(String, Vec<Mode>)> {
         let Some(&slot) = self.slots.get(&conn) else {

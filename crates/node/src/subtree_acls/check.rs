@@ -72,10 +72,15 @@ impl RequestDenials {
     fn add(&self, rule: &Arc<SubtreeRule>, path: &str) {
         let mut denied = self.0.take().unwrap_or_default();
         if !denied.0.iter().any(|it| Arc::ptr_eq(&it.0, rule)) {
-            let path = path.chars().take(MAX_PATH_CHARS).collect();
-            denied.0.push((rule.clone(), path));
+            denied.0.push((rule.clone(), shortened(path)));
         }
         self.0.set(Some(denied));
+    }
+
+    /// Returns the rules without counting the request.
+    pub(super) fn into_rules(self) -> impl Iterator<Item = Arc<SubtreeRule>> {
+        let denied = self.0.into_inner().unwrap_or_default();
+        denied.0.into_iter().map(|(rule, _)| rule)
     }
 
     /// Counts the request once for each rule that has denied it.
@@ -85,6 +90,11 @@ impl RequestDenials {
             denied.count(op, ids, now);
         }
     }
+}
+
+/// The part of a denied path that is kept.
+pub(super) fn shortened(path: &str) -> String {
+    path.chars().take(MAX_PATH_CHARS).collect()
 }
 
 impl DeniedPaths {

@@ -1,10 +1,8 @@
 //! Compares the check with a naive model, and tests the validation of rules.
 
 use super::*;
-use crate::time::ClockReading;
 use zooid_proto::OpCode;
 use zooid_proto::random::mix;
-use zooid_proto::records::perms;
 
 /// Names that are prefixes of each other, and that sort on both sides of the slash.
 const NAMES: [&str; 4] = ["a", "a-b", "ab", "b"];
@@ -149,6 +147,45 @@ fn a_rule_keeps_its_denials_until_it_changes() {
         (changed.requests, &*last.operation, &*last.client),
         (1, "setData", "digest:ann")
     );
+}
+
+#[test]
+fn a_rule_remembers_its_most_recent_clients() {
+    let rule = SubtreeRule::new("/", &[], false, None);
+    let deny = |user: &str, path| {
+        rule.record_denial(OpCode::GetData, path, &[Acl::new(0, "sasl", user).id], NOW);
+    };
+    for number in 0..200 {
+        deny(&number.to_string(), "/once");
+        deny("busy", "/again");
+    }
+    let (requests, clients) = rule.denied_clients();
+    let listed = |at: usize| (&*clients[at].0.client, &*clients[at].0.path, clients[at].1);
+    assert_eq!((requests, clients.len()), (400, 50));
+    assert_eq!(listed(0), ("sasl:busy", "/again", 200));
+    assert_eq!(listed(1), ("sasl:199", "/once", 1));
+}
+
+#[test]
+fn an_identity_that_no_client_has_is_explained() {
+    let explain =
+        |scheme, id| explain_unmatchable(&Settings::default(), &Acl::new(1, scheme, id).id);
+    let sha256 = "bob:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=";
+    for (scheme, id, cause) in [
+        ("sasl", "bob", "zooid user add"),
+        ("x509", "CN=bob", "scheme is off"),
+        ("digest", sha256, "digestAlg"),
+        ("ip", "0.0.0.0", "0.0.0.0/0"),
+    ] {
+        assert_eq!(
+            validate_rule_syntax("/a", &[Acl::new(1, scheme, id)]),
+            Ok(())
+        );
+        assert!(explain(scheme, id).unwrap().contains(cause), "{id}");
+    }
+    assert_eq!(explain("digest", "bob:lK75jTNcA+U9vtVEw5vB51mj/w4="), None);
+    assert_eq!(explain("ip", "0.0.0.0/0"), None);
+    assert_eq!(explain("world", "anyone"), None);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Explains why a path and an ACL cannot form a rule.
 
-use crate::Settings;
-use crate::auth::Scheme;
+use crate::auth::{Scheme, digest_of, user_of};
+use crate::{DigestAlgorithm, Settings};
 use zooid_proto::path;
-use zooid_proto::records::{Acl, perms};
+use zooid_proto::records::{Acl, Id, perms};
 
 /// The number of paths that can have rules.
 pub const MAX_RULE_PATHS: usize = 1000;
@@ -14,11 +14,22 @@ const MAX_ACL_ENTRIES: usize = 100;
 /// The length of the suffix of a sequential node.
 pub(super) const SEQUENCE_DIGITS: usize = 10;
 
-/// Checks a new rule.
+/// Checks a new rule, and that the server has the schemes of its entries.
 ///
 /// # Errors
 /// The cause, and how to correct it.
 pub fn validate_rule(settings: &Settings, path: &str, acl: &[Acl<'_>]) -> Result<(), String> {
+    validate_rule_syntax(path, acl)?;
+    acl.iter().try_for_each(|entry| {
+        disabled_scheme(settings, &entry.id).map_or(Ok(()), |why| Err(invalid(&entry.id, why)))
+    })
+}
+
+/// The part of [`validate_rule`] that is the same on every server.
+///
+/// # Errors
+/// The cause, and how to correct it.
+pub fn validate_rule_syntax(path: &str, acl: &[Acl<'_>]) -> Result<(), String> {
     if path.len() > MAX_PATH_BYTES {
         return Err(format!("the path is longer than {MAX_PATH_BYTES} bytes"));
     }
@@ -32,31 +43,58 @@ pub fn validate_rule(settings: &Settings, path: &str, acl: &[Acl<'_>]) -> Result
     if !(1..=MAX_ACL_ENTRIES).contains(&acl.len()) {
         return Err(format!("an ACL must have 1 to {MAX_ACL_ENTRIES} entries"));
     }
-    acl.iter().try_for_each(|entry| {
-        let (scheme, id) = (entry.id.scheme(), entry.id.name());
-        // The ID of a mistyped `digest` entry could be a password.
-        let shown = id.split(':').next().filter(|_| scheme == "digest");
-        validate_entry(settings, entry).map_err(|why| {
-            format!(
-                "invalid ACL entry for {scheme}:{}: {why}",
-                shown.unwrap_or(id)
-            )
-        })
-    })
+    (acl.iter()).try_for_each(|entry| validate_entry(entry).map_err(|why| invalid(&entry.id, why)))
 }
 
-fn validate_entry(settings: &Settings, entry: &Acl<'_>) -> Result<(), &'static str> {
+/// Says why no client of this server can match a valid entry for `id`, if its settings show that.
+pub fn explain_unmatchable(settings: &Settings, id: &Id<'_>) -> Option<String> {
+    let hash_length = |digest: &str| digest.split_once(':').map(|(_, hash)| hash.len());
+    // PBKDF2 is slow by design, and its hash has the length of SHA-256.
+    let algorithm = match settings.digest_algorithm {
+        DigestAlgorithm::Pbkdf2 => DigestAlgorithm::Sha256,
+        other => other,
+    };
+    let why = disabled_scheme(settings, id).or_else(|| match (id.scheme(), id.name()) {
+        ("digest", name) if hash_length(name) != hash_length(&digest_of(algorithm, "")) => {
+            Some("the length of its hash does not fit DigestAuthenticationProvider.digestAlg")
+        }
+        ("ip", "0.0.0.0" | "::") => Some("for every address, write ip:0.0.0.0/0 or ip:::/0"),
+        _ => None,
+    })?;
+    Some(format!(
+        "no client can match {}:{}: {why}",
+        id.scheme(),
+        user_of(id)
+    ))
+}
+
+/// The ID of a mistyped `digest` entry could be a password, so only its user is shown.
+fn invalid(id: &Id<'_>, why: &str) -> String {
+    format!(
+        "invalid ACL entry for {}:{}: {why}",
+        id.scheme(),
+        user_of(id)
+    )
+}
+
+fn disabled_scheme(settings: &Settings, id: &Id<'_>) -> Option<&'static str> {
+    match (id.scheme(), Scheme::by_name(settings, id.scheme())) {
+        ("world", _) | (_, Some(_)) => None,
+        ("sasl", None) => Some("SASL is off; first create the user with `zooid user add`"),
+        (_, None) => Some("that scheme is off (authProvider.*)"),
+    }
+}
+
+fn validate_entry(entry: &Acl<'_>) -> Result<(), &'static str> {
     let (name, id) = (entry.id.scheme(), entry.id.name());
-    let is_known = Scheme::ALL.iter().any(|(known, _)| *known == name);
-    match (name, Scheme::by_name(settings, name)) {
+    let known = Scheme::ALL.iter().find(|(known, _)| *known == name);
+    match (name, known.map(|it| it.1)) {
         _ if entry.perms & !perms::ALL != 0 => Err("it has an unknown permission"),
         ("world", _) if id == "anyone" => Ok(()),
         ("world", _) => Err("the only ID of that scheme is anyone"),
         ("auth", _) => {
             Err("auth stands for a node's creator; name the users, as in sasl:kafka:cdrwa")
         }
-        ("sasl", None) => Err("SASL is off; first create the user with `zooid user add`"),
-        (_, None) if is_known => Err("that scheme is off (authProvider.*)"),
         (_, None) => Err("the scheme is unknown; use world, sasl, x509, digest or ip"),
         _ if id.is_empty() && name != "key" => Err("the ID is empty"),
         ("digest", Some(scheme)) if !scheme.accepts(id) || !has_hash(id) => Err(

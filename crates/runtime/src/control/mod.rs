@@ -1,6 +1,7 @@
 //! Serves control requests: authenticated operations on the client port that need no session, quorum or whitelist.
 //! [`CONTROL_GREETING`] describes the exchange.
 
+pub(crate) mod access_check;
 pub mod credentials;
 pub mod export_settings;
 pub mod membership;
@@ -11,6 +12,7 @@ pub(crate) mod policy_update;
 pub(crate) mod policy_view;
 pub mod reload;
 mod report;
+pub(crate) mod rule_preview;
 pub mod sessions;
 
 pub use operation::{Caller, Operation};
@@ -45,6 +47,8 @@ macro_rules! operations {
 
 operations![
     // One line for each operation.
+    access_check::CheckAccess,
+    access_check::ListDenials,
     credentials::ListCredentials,
     open_subtrees::OpenSubtrees,
     policy::AcceptPolicy,
@@ -56,6 +60,7 @@ operations![
     reload::ApplyReload,
     reload::PlanReload,
     reload::RevertReload,
+    rule_preview::PreviewSubtreeAcls,
     zooid_health::ReportRequest,
     sessions::CloseSession,
     sessions::DisconnectSessions,

@@ -6,10 +6,19 @@ use super::policy_view::AclEntry;
 use crate::settings::reload::commit::{Commit, PolicyChange};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use zooid_config::internal::{Policy, PolicyEdits};
-use zooid_node::internal::{MAX_RULE_PATHS, policy_state, validate_rule};
+use zooid_config::internal::{Policy, PolicyEdits, SubtreeAcl};
+use zooid_node::Settings;
+use zooid_node::acl::masked;
+use zooid_node::internal::{MAX_RULE_PATHS, policy_state, validate_rule, validate_rule_syntax};
+use zooid_proto::records::{Acl, perms};
 use zooid_sasl::internal::{with_old_password, without_old_password};
+
+/// The paths that one entry of the audit log names.
+const MAX_AUDITED_PATHS: usize = 20;
+
+type Rules = BTreeMap<String, SubtreeAcl>;
 
 /// Commits one update. The reply is the new version of the policy.
 #[derive(Serialize, Deserialize)]
@@ -21,7 +30,7 @@ pub struct UpdatePolicy {
 }
 
 /// A change that is computed from the current policy.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub enum PolicyUpdate {
     /// Sets a rule. An enforced one ends the trial at its path.
     SetSubtreeAcl {
@@ -39,6 +48,8 @@ pub enum PolicyUpdate {
         /// Whether an enforced rule stays.
         is_trial_only: bool,
     },
+    /// Replaces the rules at several paths. Releases before 0.1.4 cannot submit it, but apply its transaction.
+    ReplaceSubtreeAcls(Vec<RuleReplacement>),
     /// Changes a user's password, and keeps the current one as the old one.
     RotatePassword {
         /// The user.
@@ -53,37 +64,175 @@ pub enum PolicyUpdate {
     },
 }
 
+/// A change of the rules at one path.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RuleReplacement {
+    /// The top of the subtree.
+    pub path: String,
+    /// The rules that the operator has seen. If they have changed since, the update is refused.
+    pub old: PathRules,
+    /// The rules that replace them.
+    pub new: PathRules,
+}
+
+/// The enforced ACL and the trial at one path.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct PathRules(Option<Vec<AclEntry>>, Option<Vec<AclEntry>>);
+
+impl PathRules {
+    /// Copies the rules.
+    pub fn of(rules: &SubtreeAcl) -> PathRules {
+        let copy = |acl: &Vec<Acl<'_>>| acl.iter().map(AclEntry::of).collect();
+        PathRules(
+            rules.enforced.as_ref().map(copy),
+            rules.trial.as_ref().map(copy),
+        )
+    }
+
+    fn to_rules(&self) -> SubtreeAcl {
+        SubtreeAcl {
+            enforced: self.0.as_deref().map(to_acl),
+            trial: self.1.as_deref().map(to_acl),
+        }
+    }
+}
+
+fn to_acl(entries: &[AclEntry]) -> Vec<Acl<'static>> {
+    entries.iter().map(AclEntry::to_acl).collect()
+}
+
 impl PolicyUpdate {
-    fn change(&self, server: &Server, policy: &Policy) -> Result<PolicyChange, String> {
-        let rules_at = |path: &String| policy.subtree_acls.get(path).cloned();
+    /// Returns all subtree ACLs after this update.
+    pub fn rules_after(&self, old: &Rules) -> Rules {
+        let mut new = old.clone();
+        new.extend(self.replaced_rules(old));
+        new.retain(|_, rules| *rules != SubtreeAcl::default());
+        new
+    }
+
+    /// Returns each rule that this update sets: its path, whether it is a trial, and its ACL.
+    pub fn new_rules(&self) -> Vec<(&str, bool, Vec<Acl<'static>>)> {
+        match self {
+            PolicyUpdate::SetSubtreeAcl {
+                path,
+                acl,
+                is_trial,
+            } => vec![(path, *is_trial, to_acl(acl))],
+            PolicyUpdate::ReplaceSubtreeAcls(all) => {
+                let rules = all.iter().flat_map(|RuleReplacement { path, old, new }| {
+                    let modes = [(false, &old.0, &new.0), (true, &old.1, &new.1)];
+                    let changed = modes.into_iter().filter(|(_, old, new)| old != new);
+                    changed.filter_map(|(is_trial, _, new)| {
+                        Some((path.as_str(), is_trial, to_acl(new.as_ref()?)))
+                    })
+                });
+                rules.collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// The rules afterwards at each path that this update names.
+    fn replaced_rules(&self, old: &Rules) -> Rules {
+        let rules_at = |path: &String| old.get(path).cloned().unwrap_or_default();
         match self {
             PolicyUpdate::SetSubtreeAcl {
                 path,
                 acl,
                 is_trial,
             } => {
-                let acl = Vec::from_iter(acl.iter().map(AclEntry::to_acl));
-                validate_rule(server.shared.settings(), path, &acl)?;
-                if rules_at(path).is_none() && policy.subtree_acls.len() >= MAX_RULE_PATHS {
-                    return Err(format!(
-                        "at most {MAX_RULE_PATHS} paths can have a subtree ACL: remove one, or cover several with one rule"
-                    ));
-                }
-                let mut rules = rules_at(path).unwrap_or_default();
+                let mut rules = rules_at(path);
                 match is_trial {
-                    true => rules.trial = Some(acl),
-                    false => (rules.enforced, rules.trial) = (Some(acl), None),
+                    true => rules.trial = Some(to_acl(acl)),
+                    false => (rules.enforced, rules.trial) = (Some(to_acl(acl)), None),
                 }
-                Ok(PolicyChange::of_subtree_acl(path, rules))
+                [(path.clone(), rules)].into()
             }
             PolicyUpdate::RemoveSubtreeAcl {
                 path,
                 is_trial_only,
             } => {
-                let mut rules = rules_at(path).unwrap_or_default();
+                let mut rules = rules_at(path);
                 rules.trial = None;
                 rules.enforced = rules.enforced.filter(|_| *is_trial_only);
-                Ok(PolicyChange::of_subtree_acl(path, rules))
+                [(path.clone(), rules)].into()
+            }
+            PolicyUpdate::ReplaceSubtreeAcls(all) => {
+                (all.iter().map(|it| (it.path.clone(), it.new.to_rules()))).collect()
+            }
+            PolicyUpdate::RotatePassword { .. } | PolicyUpdate::DiscardOldPassword { .. } => {
+                Rules::new()
+            }
+        }
+    }
+
+    pub(super) fn validate_rules(&self, settings: &Settings, old: &Rules) -> Result<(), String> {
+        for (path, _, acl) in self.new_rules() {
+            match self {
+                // A standby may get the rules of its source before their users. Until then, they admit nobody.
+                PolicyUpdate::ReplaceSubtreeAcls(_) => validate_rule_syntax(path, &acl)?,
+                _ => validate_rule(settings, path, &acl)?,
+            }
+        }
+        match self.rules_after(old).len() > MAX_RULE_PATHS.max(old.len()) {
+            true => Err(format!(
+                "at most {MAX_RULE_PATHS} paths can have a subtree ACL: remove one, or cover several with one rule"
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Another run that has made the same change is no conflict.
+    fn require_seen_rules(&self, current: &Rules) -> Result<(), String> {
+        let PolicyUpdate::ReplaceSubtreeAcls(all) = self else {
+            return Ok(());
+        };
+        let conflict = all.iter().find(|it| {
+            let current = current.get(&it.path).cloned().unwrap_or_default();
+            current != it.old.to_rules() && current != it.new.to_rules()
+        });
+        conflict.map_or(Ok(()), |it| {
+            Err(format!(
+                "the rules at {:?} have changed since the preview: run the command again",
+                it.path
+            ))
+        })
+    }
+
+    /// Keeps the earlier ACLs in the log, because the policy has no history.
+    fn log_rules(&self, before: &Rules, caller: &Caller) {
+        let describe = |acl: Option<Vec<Acl<'_>>>| {
+            let entries = Vec::from_iter(masked(&acl?).iter().map(|it| {
+                let letters = String::from_iter(perms::letters(it.perms));
+                format!("{}:{}:{letters}", it.id.scheme(), it.id.name())
+            }));
+            Some(entries.join(","))
+        };
+        for (path, new) in self.replaced_rules(before) {
+            let old = before.get(&path).cloned().unwrap_or_default();
+            for (mode, old, new) in [
+                ("enforced", old.enforced, new.enforced),
+                ("trial", old.trial, new.trial),
+            ] {
+                if old != new {
+                    let [old, new] =
+                        [old, new].map(|acl| describe(acl).unwrap_or_else(|| "none".to_owned()));
+                    let administrator = &caller.name;
+                    tracing::info!(path, mode, old, new, administrator, "changed a subtree ACL");
+                }
+            }
+        }
+    }
+
+    fn change(&self, server: &Server, policy: &Policy) -> Result<PolicyChange, String> {
+        match self {
+            PolicyUpdate::SetSubtreeAcl { .. }
+            | PolicyUpdate::RemoveSubtreeAcl { .. }
+            | PolicyUpdate::ReplaceSubtreeAcls(_) => {
+                let old = &policy.subtree_acls;
+                self.require_seen_rules(old)?;
+                self.validate_rules(server.shared.settings(), old)?;
+                Ok(PolicyChange::of_subtree_acls(self.replaced_rules(old)))
             }
             PolicyUpdate::RotatePassword { name, hashes } => {
                 let current = user_lines(server, policy, name)?;
@@ -138,6 +287,11 @@ impl Operation for UpdatePolicy {
                 path,
                 is_trial_only,
             } => format!("remove {}subtree ACL {path}", mode(is_trial_only)),
+            PolicyUpdate::ReplaceSubtreeAcls(all) => {
+                let paths = all.iter().take(MAX_AUDITED_PATHS).map(|it| &*it.path);
+                let paths = Vec::from_iter(paths).join(" ");
+                format!("replace the subtree ACLs of {} paths: {paths}", all.len())
+            }
             PolicyUpdate::RotatePassword { name, .. } => format!("rotate the password of {name}"),
             PolicyUpdate::DiscardOldPassword { name } => {
                 format!("discard the old password of {name}")
@@ -145,7 +299,7 @@ impl Operation for UpdatePolicy {
         })
     }
 
-    async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<i64, String> {
+    async fn run(self, server: &Arc<Server>, caller: &Caller) -> Result<i64, String> {
         let state = policy_state(&server.shared);
         for _ in 0..MAX_ATTEMPTS {
             if let Some(why) = state.invalid() {
@@ -156,7 +310,10 @@ impl Operation for UpdatePolicy {
             let change = change.map_err(|why| format!("nothing was changed: {why}"))?;
             let change = change.after(self.saved_version);
             match change.commit(server, policy.version).await? {
-                Commit::Done(version) => return Ok(version),
+                Commit::Done(version) => {
+                    self.update.log_rules(&policy.subtree_acls, caller);
+                    return Ok(version);
+                }
                 Commit::Conflict => {}
                 Commit::Unsupported => {
                     let why = "nothing was changed: the leader runs Apache ZooKeeper or an earlier Zooid release";

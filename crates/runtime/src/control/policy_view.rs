@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use zooid_config::internal::Lines;
-use zooid_node::internal::{SubtreeRule, password_id, policy_state, subtree_acls};
+use zooid_node::internal::{LastDenial, SubtreeRule, password_id, policy_state, subtree_acls};
 use zooid_proto::Jute;
 use zooid_proto::records::Acl;
 use zooid_sasl::internal::{Salt, has_old_password, old_password_ids, salt_of};
@@ -81,6 +81,17 @@ impl AclEntry {
     }
 }
 
+impl DenialView {
+    pub(super) fn of(denial: LastDenial, now_ms: i64) -> DenialView {
+        DenialView {
+            operation: denial.operation,
+            path: denial.path,
+            client: denial.client,
+            age_seconds: u64::try_from(now_ms - denial.at_ms).unwrap_or(0) / 1000,
+        }
+    }
+}
+
 impl SubtreeAclView {
     fn of(rule: &SubtreeRule, now_ms: i64) -> SubtreeAclView {
         let denials = rule.denials();
@@ -89,12 +100,7 @@ impl SubtreeAclView {
             acl: rule.acl.iter().map(AclEntry::of).collect(),
             is_trial: rule.is_trial,
             denials: denials.requests,
-            last_denial: denials.last.map(|last| DenialView {
-                operation: last.operation,
-                path: last.path,
-                client: last.client,
-                age_seconds: u64::try_from(now_ms - last.at_ms).unwrap_or(0) / 1000,
-            }),
+            last_denial: denials.last.map(|last| DenialView::of(last, now_ms)),
         }
     }
 }

@@ -5,6 +5,7 @@ pub mod audit;
 pub mod certificates;
 pub(crate) mod file_modes;
 pub mod logins;
+pub(crate) mod open_streams;
 pub mod visibility;
 
 #[doc(hidden)]

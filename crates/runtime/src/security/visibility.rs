@@ -83,11 +83,8 @@ impl<'a> ReadPermissions<'a> {
 
     /// Whether the subtree ACLs let the caller read `path`, and list every node from `top` down to it.
     pub(crate) fn may_reach(&self, top: &str, path: &str) -> bool {
-        let ancestors = path
-            .match_indices('/')
-            .map(|(slash, _)| &path[..slash.max(1)]);
-        let mut paths = ancestors.filter(|it| it.len() >= top.len()).chain([path]);
-        !self.has_subtree_acls() || paths.all(|it| self.passes_subtree_acls(it))
+        let acls = self.subtree_acls.as_ref();
+        acls.is_none_or(|acls| acls.may_reach(self.settings, top, path, &self.ids))
     }
 
     /// The identities that are checked.

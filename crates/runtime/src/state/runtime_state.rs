@@ -1,6 +1,7 @@
 //! Holds the private state of a running server. New server-wide state of the runtime goes here.
 
 use crate::ensemble::status::MemberStatus;
+use crate::security::open_streams::OpenStreams;
 use crate::settings::reload::Reloader;
 use crate::settings::reload::summary::AccessSummary;
 use crate::state::Server;
@@ -28,6 +29,7 @@ pub(crate) struct RuntimeState {
     /// A reconfiguration can move or close the TLS-only client port.
     pub tls_address: RwLock<Option<SocketAddr>>,
     pub events: EventLog,
+    pub open_streams: OpenStreams,
     /// `None` unless the server keeps within the measured memory of its process.
     pub memory: Mutex<Option<MeasuredMemory>>,
 }
@@ -56,6 +58,7 @@ impl RuntimeState {
             extensions: RwLock::new(extensions.into()),
             tls_address: RwLock::new(tls_address),
             events: EventLog::default(),
+            open_streams: OpenStreams::default(),
             memory: Mutex::new(None),
         })
     }

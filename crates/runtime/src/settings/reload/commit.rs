@@ -54,10 +54,10 @@ impl PolicyChange {
         }
     }
 
-    /// Replaces the rules at one path.
-    pub(crate) fn of_subtree_acl(path: &str, rules: SubtreeAcl) -> PolicyChange {
+    /// Replaces the rules at these paths.
+    pub(crate) fn of_subtree_acls(subtree_acls: BTreeMap<String, SubtreeAcl>) -> PolicyChange {
         PolicyChange {
-            subtree_acls: [(path.to_owned(), rules)].into(),
+            subtree_acls,
             ..PolicyChange::default()
         }
     }

@@ -66,6 +66,11 @@ pub(super) fn user_names(
     names
 }
 
+/// Whether the JAAS file gives the server a Kerberos key for clients.
+pub(super) fn has_kerberos(sasl: &SaslConfig) -> bool {
+    logins_with(sasl, None, users::Seed::default()).is_ok_and(|it| it.kerberos.is_some())
+}
+
 /// Returns the users that Apache ZooKeeper would have too. An invalid file, which validation reports, has none.
 pub(super) fn jaas_users(sasl: &SaslConfig) -> BTreeSet<String> {
     let users = logins_with(sasl, None, users::Seed::default())

@@ -1,6 +1,6 @@
 //! Summarises the access rules that this member enforces, and how they differ from the policy.
 
-use super::edits::jaas_users;
+use super::edits::{has_kerberos, jaas_users};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,6 +18,8 @@ pub(crate) struct AccessSummary {
     pub(crate) report: AccessReport,
     /// The source of each user.
     pub(crate) users: BTreeMap<String, String>,
+    /// Whether clients can log in with Kerberos, and so under other names than those of `users`.
+    pub(crate) has_kerberos: bool,
     /// The operator's lines that have no effect.
     pub(super) overridden: Vec<OverriddenLine>,
     /// The overrides that only this member has.
@@ -76,6 +78,7 @@ impl AccessSummary {
         AccessSummary {
             report,
             users: user_sources(member, policy, &stored, &jaas),
+            has_kerberos: has_kerberos(&member.config.sasl),
             overridden,
             local_changes,
             pending_edits: sources.pending_edits(policy),

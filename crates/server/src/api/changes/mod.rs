@@ -56,6 +56,7 @@ use zooid_node::{ConnWaker, feed};
 use zooid_proto::client::Empty;
 use zooid_proto::zxid::counter;
 use zooid_proto::{OpCode, path};
+use zooid_runtime::internal::{OpenStream, count_denied_read, register_stream};
 use zooid_runtime::resources::memory_limit;
 use zooid_tree::visit::is_below;
 
@@ -298,12 +299,21 @@ async fn changes(
         (_, _, Some(state)) => Cursor::end_of(state.zxid()),
         _ => Cursor::end_of(ring.head().unwrap_or(0)),
     };
+    for prefix in &subscription.prefixes {
+        count_denied_read(&api.server, "changes", prefix, &subscription.ids);
+    }
+    let stream = OpenStream {
+        peer: principal.peer,
+        ids: subscription.ids.clone(),
+        prefixes: subscription.prefixes.clone(),
+    };
     let (out, body) = channel_body(1);
     let reader = Reader {
         updates: ring.updates(),
         streams,
         ring,
         _guard: guard,
+        _registration: register_stream(&api.server, stream),
         subscription,
         cursor,
         state,

@@ -52,6 +52,7 @@ pub(super) struct Reader {
     pub(super) streams: Arc<ChangeStreamState>,
     pub(super) ring: Arc<PageRing>,
     pub(super) _guard: ReaderGuard,
+    pub(super) _registration: internal::StreamRegistration,
     pub(super) updates: watch::Receiver<u64>,
     pub(super) subscription: Subscription,
     pub(super) cursor: Cursor,

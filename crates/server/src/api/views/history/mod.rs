@@ -84,6 +84,7 @@ impl VisibleRange {
         visibility: &ReadPermissions<'_>,
         path: &str,
     ) -> Result<VisibleRange, Problem> {
+        zooid_runtime::internal::count_denied_read(server, "history", path, visibility.ids());
         if !zooid_runtime::internal::may_reach(visibility, path, path) {
             return Err(ErrorCode::NoAuth.into());
         }
