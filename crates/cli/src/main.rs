@@ -233,7 +233,7 @@ fn run(selected: Command) -> anyhow::Result<ExitCode> {
         Command::Restore(args) => restore::run(&args),
         Command::Top(args) => top::run(args),
         Command::Limit(args) => limit::run(args),
-        Command::SubtreeAcl(args) => subtree_acl::run(args).map(|()| ExitCode::SUCCESS),
+        Command::SubtreeAcl(args) => subtree_acl::run(args),
         Command::Admin(args) => admin::run(args),
         Command::Session(args) => session::run(args),
         Command::Rebalance(args) => rebalance::run(&args),

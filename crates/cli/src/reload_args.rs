@@ -124,12 +124,11 @@ pub(crate) fn print_update(
     [done, unchanged]: [&str; 2],
     is_json: bool,
 ) -> anyhow::Result<()> {
+    if is_json {
+        return Ok(print_json(&update_json(outcome))?);
+    }
     let is_applied = outcome.is_some();
     let (members, skipped) = outcome.map_or((0, Vec::new()), |it| (it.members, it.skipped));
-    if is_json {
-        let object = json!({"applied": is_applied, "members": members, "skipped": skipped});
-        return Ok(print_json(&object)?);
-    }
     warn_of_members(&skipped);
     let later = match skipped.is_empty() {
         true => "",
@@ -143,6 +142,13 @@ pub(crate) fn print_update(
         ),
         false => format!("{}.\n", escape(unchanged)),
     })?)
+}
+
+/// The result of an update of the policy, as a JSON object.
+pub(crate) fn update_json(outcome: Option<UpdateOutcome>) -> serde_json::Value {
+    let is_applied = outcome.is_some();
+    let (members, skipped) = outcome.map_or((0, Vec::new()), |it| (it.members, it.skipped));
+    json!({"applied": is_applied, "members": members, "skipped": skipped})
 }
 
 /// The JSON key, the title and the lines of a part of the report.

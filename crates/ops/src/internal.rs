@@ -107,7 +107,13 @@ pub mod reload {
 
 /// The steps of `zooid subtree-acl`.
 pub mod subtree_acls {
-    pub use crate::subtree_acls::{RuleMode, describe_denial, list, remove, set};
+    pub use crate::subtree_acls::check::check;
+    pub use crate::subtree_acls::file::RuleFile;
+    pub use crate::subtree_acls::plan::{RuleDiff, RulePlan, RuleRequest};
+    pub use crate::subtree_acls::{
+        Denials, RuleList, denials, describe_age, describe_denial, export, list, mode_name,
+        parse_acl,
+    };
 }
 
 /// The steps of a password rotation.

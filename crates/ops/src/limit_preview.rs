@@ -124,7 +124,7 @@ pub fn canonical_subject(typed: &Subject, known: impl Iterator<Item = String>) -
 }
 
 /// Returns each `TYPE=value`, the most specific first.
-fn attributes(name: &str) -> Vec<String> {
+pub(crate) fn attributes(name: &str) -> Vec<String> {
     let name = name.trim_start_matches("subject=").trim_start();
     if !name.contains('=') {
         return vec![format!("CN={name}")];

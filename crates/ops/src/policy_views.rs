@@ -52,6 +52,27 @@ impl PolicyViews {
         })
     }
 
+    /// The members that gave a view.
+    pub(crate) fn members(&self) -> Vec<Member> {
+        self.views.iter().map(|it| it.0.clone()).collect()
+    }
+
+    /// The version of a member's policy, if it can submit a change.
+    pub(crate) fn serving_version(&self, member: &Member) -> Option<i64> {
+        let (_, view) = self.views.iter().find(|it| it.0 == *member)?;
+        view.is_serving.then_some(view.version)
+    }
+
+    /// The serving member with the newest policy.
+    pub(crate) fn submitter(&self) -> anyhow::Result<&Member> {
+        let (member, view) = self.newest()?;
+        ensure!(
+            view.is_serving,
+            "nothing was changed: the ensemble has no quorum; see `zooid status`"
+        );
+        Ok(member)
+    }
+
     /// The members that gave no view, each with the reason.
     pub(crate) fn skipped(&self) -> Vec<String> {
         let failures = self.failures.iter();
@@ -81,11 +102,16 @@ impl PolicyViews {
         admin: &Administrator,
         update: PolicyUpdate,
     ) -> anyhow::Result<UpdateOutcome> {
-        let (submitter, view) = self.newest()?;
-        ensure!(
-            view.is_serving,
-            "nothing was changed: the ensemble has no quorum; see `zooid status`"
-        );
+        self.commit_through(admin, self.submitter()?, update).await
+    }
+
+    /// Like [`PolicyViews::commit`], through a chosen serving member.
+    pub(crate) async fn commit_through(
+        &self,
+        admin: &Administrator,
+        submitter: &Member,
+        update: PolicyUpdate,
+    ) -> anyhow::Result<UpdateOutcome> {
         let request = UpdatePolicy {
             update,
             saved_version: self.all().map(|it| it.saved_version).fold(0, i64::max),

@@ -1,124 +1,210 @@
-//! Sets, lists and removes the subtree ACLs of an ensemble.
+//! Lists, explains and changes the subtree ACLs of an ensemble.
 
-use anyhow::bail;
+pub(crate) mod check;
+pub(crate) mod file;
+mod identities;
+pub(crate) mod plan;
+
+use std::collections::BTreeMap;
+
+use anyhow::ensure;
+use zooid_config::internal::SubtreeAcl;
 use zooid_model::terminal::escape;
+use zooid_proto::Jute as _;
 use zooid_proto::records::Acl;
-use zooid_runtime::internal::{AclEntry, DenialView, PolicyUpdate, SubtreeAclView};
-use zooid_subtree::path::is_within;
+use zooid_runtime::internal::{
+    AclEntry, AffectedClient, DenialView, DeniedClient, ListDenials, PolicyUpdate,
+    PreviewSubtreeAcls, RulePreview, SubtreeAclView,
+};
 
-use crate::administrator::Administrator;
-use crate::policy_views::{PolicyViews, UpdateOutcome};
+use crate::administrator::{Administrator, Member};
+use crate::policy_views::PolicyViews;
 
-/// For this long after a trial's last denial, enforcing its path must be forced.
-const RECENT_DENIAL_SECONDS: u64 = 3600;
+type Rules = BTreeMap<String, SubtreeAcl>;
 
-/// How a rule is set.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RuleMode {
-    /// Its denials are only counted.
-    Trial,
-    /// It is enforced, unless the trial at its path has recently denied a request, or it would override a trial below.
-    Enforced,
-    /// It is enforced in any case.
-    Forced,
+/// The rules of an ensemble, and their effect.
+pub struct RuleList {
+    /// The rules, each with the denials of all members.
+    pub rules: Vec<SubtreeAclView>,
+    /// The connected clients that would lose access if the trials were enforced.
+    pub affected: Vec<(Member, AffectedClient)>,
+    /// A message for each member that did not answer in full.
+    pub skipped: Vec<String>,
 }
 
-/// Returns the rules with the denials of all members, and a message for each member that did not answer.
+/// The denials of all members.
+pub struct Denials {
+    /// The most recent clients, the latest first.
+    pub denied: Vec<(Member, DeniedClient)>,
+    /// The denied requests of clients that the members no longer remember.
+    pub other_requests: u64,
+    /// The connected clients that would lose access if the trials were enforced.
+    pub affected: Vec<(Member, AffectedClient)>,
+    /// A message for each member that did not answer in full.
+    pub skipped: Vec<String>,
+}
+
+/// Returns the newest rules.
 ///
 /// # Errors
 /// No member answered.
-pub async fn list(admin: &Administrator) -> anyhow::Result<(Vec<SubtreeAclView>, Vec<String>)> {
+pub async fn list(admin: &Administrator) -> anyhow::Result<RuleList> {
     let views = PolicyViews::collect(admin, None).await?;
-    Ok((merged(&views)?, views.skipped()))
+    let (rules, mut skipped, mut affected) = (merged(&views)?, views.skipped(), Vec::new());
+    if rules.iter().any(|it| it.is_trial) {
+        let previews = Previews::collect(admin, &views.members(), None).await;
+        let unknown = previews.unknown.iter();
+        skipped.extend(unknown.map(|it| format!("the connected clients of {it}")));
+        affected = previews.into_clients();
+    }
+    Ok(RuleList {
+        rules,
+        affected,
+        skipped,
+    })
 }
 
-/// Sets or replaces a rule.
+/// Returns the rules as the text of a [`file::RuleFile`].
 ///
 /// # Errors
-/// The rule is invalid, a member may not support it, or see [`RuleMode::Enforced`].
-pub async fn set(
-    admin: &Administrator,
-    path: &str,
-    acl: &[Acl<'_>],
-    mode: RuleMode,
-) -> anyhow::Result<UpdateOutcome> {
-    let views = PolicyViews::collect(admin, None).await?;
-    let rules = merged(&views)?;
-    views.require_support("subtree ACLs", !rules.is_empty())?;
-    let trial = rules.iter().find(|it| it.is_trial && it.path == path);
-    if let Some(last) = trial.and_then(|it| it.last_denial.as_ref())
-        && mode == RuleMode::Enforced
-        && last.age_seconds < RECENT_DENIAL_SECONDS
-    {
-        bail!(
-            "nothing was changed: in the last hour, the trial at {} would have denied a request: {}\n\
-             Give that client a login or a permission, and repeat the trial. To deny it, add --force",
-            escape(path),
-            describe_denial(last)
-        );
-    }
-    if let Some(inner) = trial_below(&rules, path).filter(|_| mode == RuleMode::Enforced) {
-        bail!(
-            "nothing was changed: the rule at {0} is only on trial, so this rule would decide its requests\n\
-             Enforce the rule at {0} first. To apply this rule there, add --force",
-            escape(inner)
-        );
-    }
-    let update = PolicyUpdate::SetSubtreeAcl {
-        path: path.to_owned(),
-        acl: acl.iter().map(AclEntry::of).collect(),
-        is_trial: mode == RuleMode::Trial,
-    };
-    views.commit(admin, update).await
-}
-
-/// Returns a path below `top` that has only a trial, and would fall under an enforced rule at `top`.
-fn trial_below<'a>(rules: &'a [SubtreeAclView], top: &str) -> Option<&'a str> {
-    let is_below = |path: &str| path != top && is_within(path, top);
-    let enforced = rules.iter().filter(|it| !it.is_trial && is_below(&it.path));
-    let trials = rules.iter().filter(|it| it.is_trial && is_below(&it.path));
-    (trials.map(|it| it.path.as_str()))
-        .find(|path| !enforced.clone().any(|it| is_within(path, &it.path)))
-}
-
-/// Removes the rules at a path, or only its trial. Returns `None` if there is no such rule.
-///
-/// # Errors
-/// The ensemble has no quorum.
-pub async fn remove(
-    admin: &Administrator,
-    path: &str,
-    is_trial_only: bool,
-) -> anyhow::Result<Option<UpdateOutcome>> {
+/// No member with a quorum answered. Another one may lack rules.
+pub async fn export(admin: &Administrator) -> anyhow::Result<String> {
     let views = PolicyViews::collect(admin, None).await?;
     let (_, newest) = views.newest()?;
-    let mut rules = newest.subtree_acls.iter();
-    // A member without a quorum may lack the rule.
-    if newest.is_serving && !rules.any(|it| it.path == path && (it.is_trial || !is_trial_only)) {
-        return Ok(None);
+    ensure!(
+        newest.is_serving,
+        "the ensemble has no quorum, so its rules may be incomplete; `zooid subtree-acl list` shows the known ones"
+    );
+    Ok(file::format(&by_path(&newest.subtree_acls)))
+}
+
+/// Returns the clients that the rules have denied on any member.
+///
+/// # Errors
+/// No member answered.
+pub async fn denials(admin: &Administrator) -> anyhow::Result<Denials> {
+    let (replies, mut skipped) = admin.gather(&ListDenials {}).await?;
+    let members = Vec::from_iter(replies.iter().map(|it| it.0.clone()));
+    let previews = Previews::collect(admin, &members, None).await;
+    skipped.extend(
+        previews
+            .unknown
+            .iter()
+            .map(|it| format!("the connected clients of {it}")),
+    );
+    let other_requests = replies.iter().map(|it| it.1.other_requests).sum();
+    let mut denied = Vec::from_iter(replies.into_iter().flat_map(|(member, reply)| {
+        reply
+            .clients
+            .into_iter()
+            .map(move |it| (member.clone(), it))
+    }));
+    denied.sort_by_key(|(_, it)| it.last.age_seconds);
+    Ok(Denials {
+        denied,
+        other_requests,
+        affected: previews.into_clients(),
+        skipped,
+    })
+}
+
+/// The members' previews of an update, or of the current trials.
+struct Previews {
+    answers: Vec<(Member, RulePreview)>,
+    /// The members whose clients are unknown, each with the reason.
+    unknown: Vec<String>,
+}
+
+impl Previews {
+    async fn collect(
+        admin: &Administrator,
+        members: &[Member],
+        update: Option<PolicyUpdate>,
+    ) -> Previews {
+        let (mut answers, mut unknown) = (Vec::new(), Vec::new());
+        for (member, reply) in admin
+            .call_each(members, &PreviewSubtreeAcls { update })
+            .await
+        {
+            match reply {
+                Ok(preview) => {
+                    let named = preview.clients.len();
+                    let rest = preview
+                        .has_more_clients
+                        .then(|| format!("{member}: it names only the first {named} clients"));
+                    unknown.extend(rest);
+                    answers.push((member, preview));
+                }
+                Err(error) => unknown.push(format!("{member}: {error}")),
+            }
+        }
+        Previews { answers, unknown }
     }
-    let path = path.to_owned();
-    let update = PolicyUpdate::RemoveSubtreeAcl {
-        path,
-        is_trial_only,
-    };
-    views.commit(admin, update).await.map(Some)
+
+    fn into_clients(self) -> Vec<(Member, AffectedClient)> {
+        let mut clients = Vec::from_iter(self.answers.into_iter().flat_map(|(member, preview)| {
+            preview
+                .clients
+                .into_iter()
+                .map(move |it| (member.clone(), it))
+        }));
+        clients.sort_by(|(_, a), (_, b)| (&a.rule, a.address).cmp(&(&b.rule, b.address)));
+        clients
+    }
+}
+
+/// Parses the ACL of a rule.
+///
+/// # Errors
+/// The cause, and the expected form.
+pub fn parse_acl(text: &str) -> Result<Vec<Acl<'static>>, String> {
+    let acl = zooid_subtree::acl::parse(text).map_err(|why| {
+        format!(
+            "invalid ACL: {why}. Expected entries such as sasl:kafka:cdrwa, separated by commas"
+        )
+    })?;
+    Ok(acl.into_iter().map(Acl::into_owned).collect())
+}
+
+/// The word for a rule's mode.
+pub fn mode_name(is_trial: bool) -> &'static str {
+    if is_trial { "trial" } else { "enforced" }
+}
+
+/// Says how long ago a request was denied.
+pub fn describe_age(denial: &DenialView) -> String {
+    match denial.age_seconds {
+        seconds @ ..120 => format!("{seconds} s ago"),
+        seconds @ ..7200 => format!("{} min ago", seconds / 60),
+        seconds => format!("{} h ago", seconds / 3600),
+    }
 }
 
 /// Describes a denied request in one line, for a terminal.
 pub fn describe_denial(denial: &DenialView) -> String {
-    let age = match denial.age_seconds {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
-    };
     let DenialView {
         operation,
         path,
         client,
         ..
     } = denial;
-    escape(&format!("{operation} {path} by {client}, {age} ago")).to_string()
+    escape(&format!(
+        "{operation} {path} by {client}, {}",
+        describe_age(denial)
+    ))
+}
+
+fn by_path(listed: &[SubtreeAclView]) -> Rules {
+    let mut rules = Rules::new();
+    for rule in listed {
+        let at = rules.entry(rule.path.clone()).or_default();
+        let acl = Some(rule.acl.iter().map(AclEntry::to_acl).collect());
+        match rule.is_trial {
+            true => at.trial = acl,
+            false => at.enforced = acl,
+        }
+    }
+    rules
 }
 
 /// The newest rules, each with the denials of all members that have it.

@@ -43,6 +43,9 @@ const JSON_RUNS: &[(&str, &str)] = &[
     ("user remove", "bob -c zoo.cfg"),
     ("subtree-acl set", "/b world:anyone:r -c zoo.cfg"),
     ("subtree-acl list", "-c zoo.cfg"),
+    ("subtree-acl check", "/b --as world:anyone -c zoo.cfg"),
+    ("subtree-acl denials", "-c zoo.cfg"),
+    ("subtree-acl apply", "acls.txt -c zoo.cfg"),
     ("subtree-acl remove", "/b -c zoo.cfg"),
     ("reload", "-c zoo.cfg"),
     ("check-config", "-c zoo.cfg"),
@@ -175,6 +178,7 @@ fn json_output_is_only_json() {
         );
     }
     let fixture = Fixture::start();
+    std::fs::write(fixture.file("acls.txt"), "/c world:anyone:r").unwrap();
     let mut failures = Vec::new();
     for (name, arguments) in JSON_RUNS {
         if *name == "recover" {
