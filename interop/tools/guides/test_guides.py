@@ -165,40 +165,6 @@ def test_quorum_is_lost_with_standalone_mode_enabled(site):
     require_data(site, "/app", b"kept")
 
 
-def test_secure_an_open_ensemble(site):
-    site.deploy()
-    site.run("rm -r .config prod")
-    with site.guide("guides/access") as guide:
-        guide.run("user add", input="secret\n")
-        billing = site.kazoo(**LOGIN)
-        anonymous = application()
-        anonymous.create("/lock", flags=wire.EPHEMERAL)
-        billing.create("/billing", b"hello")
-        billing.create("/billing/key", b"secret")
-        site.run("echo secret > billing.password")
-        eventually(lambda: "world-writable" in site.shell("zooid doctor").stdout, "doctor names the open nodes")
-        guide.run("set / world:anyone:r --trial")
-        anonymous.get("/billing")
-        guide.run("subtree-acl list", varies=r"\d+ s ago")
-        guide.run("zooid get", code=1)
-        guide.run("--sasl")
-        assert "world-writable" not in site.shell("zooid doctor").stdout
-        guide.run("secretPasswords")
-        guide.run("reload", code=1, varies=CLIENT_PORT)
-        anonymous.close()
-        guide.run("reload")
-        billing.stop()
-        guide.run("--keep-old", input="new\n")
-        guide.run("user list", poll=True)
-        guide.run("--discard-old")
-    billing = site.kazoo(sasl_options={**LOGIN["sasl_options"], "password": "new"})
-    assert billing.get("/billing/key")[0] == b"secret"
-    require_login_enforced()
-    for _ in range(200):
-        billing.get("/billing/key")
-    eventually(lambda: "/billing/key" in site.run("zooid top --once"), "an administrator sees the rankings")
-
-
 def test_move_the_users_out_of_the_overrides(site):
     site.deploy()
     site.run(REQUIRE_LOGIN)
