@@ -87,11 +87,18 @@ pub(crate) async fn exempt_session(client: &Client, path: &str) -> anyhow::Resul
     .await
 }
 
-/// Fails unless the client may change the fences. It changes nothing.
-pub(crate) async fn check_permission(client: &Client) -> anyhow::Result<()> {
+/// Fails unless the client may change the fences of `roots`. It changes nothing.
+pub(crate) async fn check_permission(client: &Client, roots: &[String]) -> anyhow::Result<()> {
     let open = acl::open();
-    let mut ops = Vec::from(rejected_set(CLOSED));
-    if read(client).await?.1.is_none() {
+    // A server checks the subtree ACLs of the lines that differ. No fence exempts the session -1.
+    let (mut fences, version) = read(client).await?;
+    fences.extend(roots.iter().map(|root| WriteFence {
+        root: root.clone(),
+        exempt: Some(-1),
+    }));
+    let text: String = fences.iter().map(WriteFence::line).collect();
+    let mut ops = Vec::from(rejected_set(CLOSED, text.as_bytes()));
+    if version.is_none() {
         ops.insert(0, Op::create(CLOSED, b"", &open, CreateMode::Persistent));
     }
     // A server checks permissions before versions.
@@ -144,7 +151,9 @@ async fn write(client: &Client, fences: &[WriteFence], version: i32) -> anyhow::
 
 fn explain(error: anyhow::Error) -> anyhow::Error {
     let advice = match error.downcast_ref().and_then(zooid_client::Error::code) {
-        Some(ErrorCode::NoAuth) => " (where ACLs protect nodes, authenticate as super with --auth)",
+        Some(ErrorCode::NoAuth) => {
+            " (where ACLs protect nodes, authenticate as super with --auth; a subtree ACL must grant this user ADMIN, or use an administrator's context)"
+        }
         _ => "",
     };
     error.context(format!("cannot change {CLOSED}{advice}"))

@@ -34,7 +34,7 @@ async fn time_writes(client: &Client, count: usize) -> anyhow::Result<Duration> 
     let (start, mut writes) = (Instant::now(), JoinSet::new());
     for _ in 0..count {
         let client = client.clone();
-        writes.spawn(async move { client.multi(&rejected_set(LINKS)).await });
+        writes.spawn(async move { client.multi(&rejected_set(LINKS, b"")).await });
     }
     for result in writes.join_all().await {
         if let Err(error @ Error::Lost { .. }) = result {

@@ -17,10 +17,10 @@ pub(crate) const MODIFY: i32 = perms::ALL & !perms::READ;
 /// A standby instance takes over this long after the active one was killed.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns operations that fail with `BadVersion` wherever a write of the node is otherwise permitted. A node can have
+/// Returns operations that fail with `BadVersion` wherever that write of the node is otherwise permitted. A node can have
 /// any version, but not the same one twice in a row.
-pub(crate) fn rejected_set(path: &str) -> [Op<'_>; 2] {
-    [Op::set(path, b"", Some(0)), Op::set(path, b"", Some(0))]
+pub(crate) fn rejected_set<'a>(path: &'a str, data: &'a [u8]) -> [Op<'a>; 2] {
+    [Op::set(path, data, Some(0)), Op::set(path, data, Some(0))]
 }
 
 /// Returns whether a retry may succeed.

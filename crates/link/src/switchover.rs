@@ -366,10 +366,10 @@ impl Switchover<'_> {
             );
         }
         if check_target_fences(self.target, &options.map.target_roots()).await? {
-            let permitted = fence::check_permission(self.target).await;
+            let permitted = fence::check_permission(self.target, &options.map.target_roots()).await;
             permitted.context("the target's fence could not be removed")?;
         }
-        let permitted = fence::check_permission(self.source).await;
+        let permitted = fence::check_permission(self.source, &options.map.source_roots()).await;
         permitted.context("cannot fence the source")?;
         let roots = options.map.source_roots();
         let mut fences = fence::list(self.source).await?.into_iter();
@@ -452,7 +452,7 @@ impl Switchover<'_> {
         added.context("cannot fence the source")?;
         for root in &roots {
             // An Apache ZooKeeper leader stores the fence but ignores it.
-            match self.source.multi(&rejected_set(root)).await {
+            match self.source.multi(&rejected_set(root, b"")).await {
                 Err(error) if error.code() == Some(ErrorCode::NotReadOnly) => {}
                 Err(error) if error.code() != Some(ErrorCode::BadVersion) => {
                     return Err(error).context(format!("cannot check the fence at {root}"));

@@ -3,6 +3,7 @@
 //! The node `/zooid/closed` lists one subtree per line, as `PATH`, or as `PATH 0xSESSION` to exempt
 //! one session.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use zooid_proto::path;
 use zooid_proto::reserved::{CLOSED, SYSTEM_SUBTREES};
@@ -17,6 +18,15 @@ pub fn subtrees(data: &[u8]) -> Vec<(String, Option<i64>)> {
     let text = String::from_utf8_lossy(data);
     let subtrees = lines(&text).filter_map(subtree).take(MAX_FENCES);
     subtrees.map(|one| (one.top.into(), one.session)).collect()
+}
+
+/// Returns the subtrees whose fences differ between `old` and the node's new `data`.
+pub(crate) fn changed_subtrees(old: Option<&WriteFences>, data: &[u8]) -> BTreeSet<String> {
+    let old = old.iter().flat_map(|fences| &fences.0);
+    let old = BTreeSet::from_iter(old.map(|one| (one.top.to_string(), one.session)));
+    let new = BTreeSet::from_iter(subtrees(data));
+    let changed = old.symmetric_difference(&new);
+    changed.map(|(top, _)| top.clone()).collect()
 }
 
 /// Logs the closed subtrees when a server starts serving. Java ignores the node, so data migrated

@@ -113,6 +113,11 @@ impl OutstandingChanges {
         }
     }
 
+    /// The closed subtrees after all pending changes.
+    pub(crate) fn fences(&self) -> Option<&WriteFences> {
+        self.closed.as_deref()
+    }
+
     /// Rejects a write in a closed subtree.
     #[inline]
     pub(crate) fn check_open(&self, path: &str, session: Option<i64>) -> Result<(), ErrorCode> {
@@ -124,23 +129,16 @@ impl OutstandingChanges {
 
     /// Rejects a change to the list of closed subtrees unless the client matches every ACL entry
     /// that grants writes. Otherwise it could block writes that others may make and it may not.
-    #[inline]
     pub(crate) fn check_may_close(
         &self,
         tree: &Tree,
         settings: &Settings,
-        path: &str,
         ids: &[Id<'_>],
     ) -> Result<(), ErrorCode> {
-        let may_all = || {
-            settings.skip_acl
-                || ids.iter().any(|id| id.scheme() == SUPER)
-                || (self.acls(tree)).all(|list| acl::has_all_writes(settings, list, ids))
-        };
-        if path == CLOSED && !may_all() {
-            return Err(ErrorCode::NoAuth);
-        }
-        Ok(())
+        let may_all = settings.skip_acl
+            || ids.iter().any(|id| id.scheme() == SUPER)
+            || (self.acls(tree)).all(|list| acl::has_all_writes(settings, list, ids));
+        may_all.then_some(()).ok_or(ErrorCode::NoAuth)
     }
 
     fn close(&mut self, zxid: i64, closed: Option<Arc<WriteFences>>) {

@@ -10,6 +10,7 @@ use crate::Settings;
 use crate::acl;
 use crate::alarms::{Alarms, Author};
 use crate::append::LogAppend;
+use crate::closed;
 use crate::keeper::multi::Form;
 use crate::limits;
 use crate::multi::{self, MultiDecodeFailure};
@@ -29,6 +30,7 @@ use zooid_proto::leadership::TransferRequest;
 use zooid_proto::ops::{CzxidGuardedWrite, Request};
 use zooid_proto::path::{self, CONFIG, QUOTA};
 use zooid_proto::records::{Acl, Id, StatPersisted, perms};
+use zooid_proto::reserved::CLOSED;
 use zooid_proto::txn::{
     CheckVersionTxn, CreateContainerTxn, CreateTtlTxn, CreateTxn, DeleteTxn, LogEntry, SetAclTxn,
     SetDataTxn, Txn, TxnDigest, TxnHeader,
@@ -53,7 +55,7 @@ pub(crate) struct Requester<'r> {
     pub peer: Option<&'r Peer>,
     /// The capacity alarms, if one is raised and applies to this requester.
     pub alarms: Option<&'r Alarms>,
-    /// The subtree ACLs, if another member has forwarded the request.
+    /// The rules that decide who may change a fence or raise a counter. `None` for the server itself.
     pub subtree_acls: Option<&'r SharedSubtreeAcls>,
 }
 
@@ -381,11 +383,27 @@ impl<'w> PrepContext<'w> {
         self.view.check_open(path, self.requester.session)
     }
 
-    /// Like `open`, but also checks the permission to change the list of closed subtrees.
-    fn may_change(&self, path: &str) -> Result<(), ErrorCode> {
+    /// Like `open`, but also checks the permission to change the list of closed subtrees. `data` is what the node
+    /// will hold.
+    fn may_change(&self, op: OpCode, path: &str, data: Option<&[u8]>) -> Result<(), ErrorCode> {
         self.open(path)?;
-        let (settings, ids) = (self.settings, self.requester.ids);
-        self.view.check_may_close(self.tree, settings, path, ids)
+        if path == CLOSED {
+            self.check_fence_rules(op, data)?;
+            (self.view).check_may_close(self.tree, self.settings, self.requester.ids)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the subtree ACLs of the fences that would change if the list became `data`.
+    #[cold]
+    fn check_fence_rules(&self, op: OpCode, data: Option<&[u8]>) -> Result<(), ErrorCode> {
+        let Some(acls) = self.requester.subtree_acls.and_then(SharedSubtreeAcls::get) else {
+            return Ok(());
+        };
+        let tops = closed::changed_subtrees(self.view.fences(), data.unwrap_or_default());
+        let request = (op, self.requester.ids);
+        let is_permitted = acls.may_change_fences(self.settings, &tops, request, self.now);
+        is_permitted.then_some(()).ok_or(ErrorCode::NoAuth)
     }
 
     fn existing(&self, path: &str) -> Result<PendingNodeState, ErrorCode> {
@@ -473,7 +491,14 @@ impl<'w> PrepContext<'w> {
         if !is_valid {
             path::validate(&path).map_err(|_| ErrorCode::BadArguments)?;
         }
-        self.may_change(&path)?;
+        // A list of fences that the server can delete would take any later fence with it, so it counts as one on `/`.
+        let is_persistent = flags == create_mode::PERSISTENT && op != OpCode::CreateContainer;
+        let fences = if is_persistent {
+            data.as_deref()
+        } else {
+            Some(&b"/"[..])
+        };
+        self.may_change(op, &path, fences)?;
         if !is_rule {
             guarded::check_unguarded(&path)?;
         }
@@ -588,7 +613,7 @@ impl<'w> PrepContext<'w> {
         let parent_path = &path[..slash];
         let parent = self.existing(parent_path)?;
         self.allowed(&parent, perms::DELETE)?;
-        self.may_change(&path)?;
+        self.may_change(OpCode::Delete, &path, None)?;
         let node = self.existing(&path)?;
         self.check_removable(&path, &node, removal)?;
         next_version(node.stat.map_or(0, |stat| stat.version), version)?;
@@ -649,7 +674,7 @@ impl<'w> PrepContext<'w> {
         let node = self.existing(&path)?;
         self.allowed(&node, perms::WRITE)?;
         guarded::check_unguarded(&path)?;
-        self.may_change(&path)?;
+        self.may_change(OpCode::SetData, &path, data.as_deref())?;
         check_quota_node(&path, data.as_deref())?;
         if limits::checks_quotas(self.settings, self.tree) {
             let old = OutstandingChanges::data_len(self.tree, &path, &node) as i64;
@@ -688,6 +713,10 @@ impl<'w> PrepContext<'w> {
         self.allowed(&node, perms::ADMIN)?;
         guarded::check_unguarded(&path)?;
         self.open(&path)?;
+        if path == CLOSED {
+            // The ACL decides who can lift the present fences.
+            self.check_fence_rules(OpCode::SetAcl, None)?;
+        }
         let stat = node.stat.expect("an existing node has a state");
         let version = next_version(stat.aversion, version)?;
         let stat = StatPersisted {

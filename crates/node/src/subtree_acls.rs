@@ -4,6 +4,7 @@
 //! needs no lookup in the tree, so a denial does not show whether the node exists.
 
 mod check;
+mod control_nodes;
 mod denials;
 mod explain;
 mod loss;

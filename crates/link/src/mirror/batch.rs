@@ -126,7 +126,9 @@ impl Write {
     pub(crate) fn push_ops<'w>(&'w self, ops: &mut Vec<Op<'w>>) {
         let path = &self.path;
         let version = match (self.version, &self.action) {
-            (Some(Expected::Foreign), Action::Set { .. }) => return ops.extend(rejected_set(path)),
+            (Some(Expected::Foreign), Action::Set { .. }) => {
+                return ops.extend(rejected_set(path, b""));
+            }
             // The second delete finds no node, whatever its version was.
             (Some(Expected::Foreign), Action::Delete) => {
                 return ops.extend([Op::delete(path, Some(0)), Op::delete(path, Some(0))]);

@@ -173,7 +173,7 @@ impl Proposer {
             ids: &request.ids,
             peer,
             alarms: pipeline.alarms.raised(),
-            subtree_acls: None,
+            subtree_acls: Some(&pipeline.shared.subtree_acls),
         };
         let settings = pipeline.shared.settings();
         let made = (self.prep).request(settings, &tree, &requester, op, body, now);

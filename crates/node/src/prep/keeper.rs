@@ -14,7 +14,7 @@ use zooid_proto::client::{CreateRequest, MultiOp, create_mode};
 use zooid_proto::keeper::{SubtreeRequest, WriteOp, stat_matches};
 use zooid_proto::records::perms;
 use zooid_proto::txn::{CheckVersionTxn, DeleteTxn, Txn};
-use zooid_proto::{ErrorCode, Str, path};
+use zooid_proto::{ErrorCode, OpCode, Str, path};
 
 /// The size of a delete entry in a multi, excluding its path.
 const DELETE_BYTES: usize = 12;
@@ -168,7 +168,7 @@ impl<'w> PrepContext<'w> {
             next += 1;
             let node = self.existing(path)?;
             self.allowed(&node, perms::DELETE)?;
-            self.may_change(path)?;
+            self.may_change(OpCode::Delete, path, None)?;
             self.check_removable(path, &node, Removal::Other)?;
             let total = paths.len() + node.live_children() as usize;
             if total > request.limit as usize {

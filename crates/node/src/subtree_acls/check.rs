@@ -69,7 +69,7 @@ impl SubtreeCheck<'_> {
 }
 
 impl RequestDenials {
-    fn add(&self, rule: &Arc<SubtreeRule>, path: &str) {
+    pub(super) fn add(&self, rule: &Arc<SubtreeRule>, path: &str) {
         let mut denied = self.0.take().unwrap_or_default();
         if !denied.0.iter().any(|it| Arc::ptr_eq(&it.0, rule)) {
             denied.0.push((rule.clone(), shortened(path)));

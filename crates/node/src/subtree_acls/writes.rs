@@ -28,7 +28,8 @@ pub(crate) fn denied_operation(
         OpCode::Reconfig => check.requires(CONFIG, perms::WRITE),
         OpCode::SetAcl => {
             let request = SetAclRequest::read(from).map_err(|_| malformed)?;
-            check.requires(text(&request.path), perms::ADMIN)
+            let path = text(&request.path);
+            may_write(check, path, perms::ADMIN) && check.may_restrict_ancestor(path)
         }
         OpCode::Multi => {
             let parts = keeper_multi::decode(body).ok_or(malformed)?;
@@ -68,15 +69,16 @@ fn permits(check: &SubtreeCheck<'_>, tree: &RwLock<Tree>, write: &WriteOp<'_>) -
             }
         }
         WriteOp::Standard(Delete(r)) | WriteOp::TryRemove(r) => {
-            check.requires(text(&r.path), perms::DELETE)
+            may_write(check, text(&r.path), perms::DELETE)
         }
         WriteOp::RemoveRecursive(r) => {
             let top = text(&r.path);
             let mut below = check.acls.rules_below(top);
             check.requires(top, perms::DELETE)
                 && below.all(|rule| check.requires(&rule.path, perms::DELETE))
+                && check.may_remove_quotas(top)
         }
-        WriteOp::Standard(SetData(r)) => check.requires(text(&r.path), perms::WRITE),
+        WriteOp::Standard(SetData(r)) => may_write(check, text(&r.path), perms::WRITE),
         WriteOp::Standard(Check(r)) | WriteOp::CheckNotExists(r) => check.may_read(text(&r.path)),
         WriteOp::CheckStat(r) => check.may_read(text(&r.path)),
         // An operation that is not listed here must not pass unchecked.
@@ -87,9 +89,17 @@ fn permits(check: &SubtreeCheck<'_>, tree: &RwLock<Tree>, write: &WriteOp<'_>) -
 /// A sequential create of `/kafka` makes a sibling of that node, which the rule at `/kafka` does not cover.
 fn may_create(check: &SubtreeCheck<'_>, path: &str, flags: i32) -> bool {
     match create_mode::is_sequential(flags) {
-        true => check.requires(&format!("{path}{:0SEQUENCE_DIGITS$}", 0), perms::CREATE),
-        false => check.requires(path, perms::CREATE),
+        true => may_write(
+            check,
+            &format!("{path}{:0SEQUENCE_DIGITS$}", 0),
+            perms::CREATE,
+        ),
+        false => may_write(check, path, perms::CREATE),
     }
+}
+
+fn may_write(check: &SubtreeCheck<'_>, path: &str, wanted: i32) -> bool {
+    check.requires(path, wanted) && check.may_change_quota(path)
 }
 
 fn text<'p>(path: &'p Str<'_>) -> &'p str {

@@ -20,6 +20,7 @@ use zooid_proto::paging::{LIST_PAGE, ListPageRequest};
 use zooid_proto::path::CONFIG;
 use zooid_proto::records::perms::{ADMIN, ALL, CREATE, DELETE, READ, WRITE};
 use zooid_proto::records::{Acl, Id};
+use zooid_proto::reserved::CLOSED;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 
 /// A server whose nodes are all open, and its administrator.
@@ -110,10 +111,6 @@ impl Fixture {
 
     /// Gives each user its subtree, under a root that everyone may read.
     fn separate(&mut self) {
-        let rule = |perms, scheme, id| SubtreeAcl {
-            enforced: Some(vec![Acl::new(perms, scheme, id)]),
-            trial: None,
-        };
         self.commit([
             ("/", rule(READ, "world", "anyone")),
             ("/apps/ann", rule(ALL, "digest", "ann:x")),
@@ -325,6 +322,152 @@ fn no_write_leaves_its_subtree() {
         fixture.error(ann, &single(&keeper::remove_recursive("/apps", 10))),
         ErrorCode::NoAuth
     );
+}
+
+fn rule(perms: i32, scheme: &'static str, id: &'static str) -> SubtreeAcl {
+    SubtreeAcl {
+        enforced: Some(vec![Acl::new(perms, scheme, id)]),
+        trial: None,
+    }
+}
+
+#[rustfmt::skip]
+fn set_acl(at: &str) -> RawRequest {
+    raw(&Request::SetAcl(SetAclRequest { path: path(at), acl: node(at, 0).acl, version: -1 }))
+}
+
+#[rustfmt::skip]
+fn delete(at: &str) -> RawRequest {
+    raw(&Request::Delete(DeleteRequest { path: path(at), version: -1 }))
+}
+
+const ANN_LIMITS: &str = "/zookeeper/quota/apps/ann/zookeeper_limits";
+const ANN_STATS: &str = "/zookeeper/quota/apps/ann/zookeeper_stats";
+const QUOTA: &[u8] = b"count=1,bytes=1";
+
+/// Every request that acts on `/apps/ann` from outside, each with the requests that prepare it. `true` marks those
+/// that also act on `/apps/bob`.
+///
+/// The other nodes with such an effect have their own protection: only administrators change the guarded nodes
+/// (`/zookeeper/limits`, `administrators` and `policy`), `/zookeeper/config` is read-only, and a link refuses a
+/// state below `/zooid` that others can modify.
+#[rustfmt::skip]
+fn control_requests() -> Vec<(Vec<RawRequest>, RawRequest, bool)> {
+    let new = |at, data: &[u8]| raw(&create(at, data, 0));
+    let put = |at, data: &[u8]| raw(&set(at, data));
+    let remove = |at| single(&keeper::remove_recursive(at, 10));
+    let (none, fence) = (|| vec![new(CLOSED, b"")], || vec![new(CLOSED, b"/apps/ann 0x1\n/open")]);
+    let directories = || vec![new("/zookeeper/quota/apps", b""), new("/zookeeper/quota/apps/ann", b"")];
+    let quota = || [directories(), vec![new(ANN_LIMITS, QUOTA), new(ANN_STATS, QUOTA)]].concat();
+    let mut in_multi = node(CLOSED, 0);
+    in_multi.data = Some(b"/apps/ann"[..].into());
+    vec![
+        (vec![], new(CLOSED, b"/apps/ann"), false),
+        (vec![], keeper::multi(&[WriteOp::CreateIfNotExists(in_multi)]), false),
+        (vec![], raw(&create(CLOSED, b"", create_mode::EPHEMERAL)), true),
+        (vec![], raw(&Request::CreateContainer(node(CLOSED, 4))), true),
+        (none(), put(CLOSED, b"/open\n /apps/ann/below/ "), false),
+        (none(), put(CLOSED, b"/apps"), true),
+        (none(), put(CLOSED, b"/"), true),
+        (fence(), put(CLOSED, b"/open"), false),
+        (fence(), put(CLOSED, b"/apps/ann 0x2\n/open"), false),
+        (fence(), put(CLOSED, ("/open\n".repeat(1000) + "/apps/ann 0x1").as_bytes()), false),
+        (fence(), delete(CLOSED), false),
+        (fence(), remove("/zooid"), false),
+        (fence(), set_acl(CLOSED), false),
+        (directories(), new(ANN_LIMITS, QUOTA), false),
+        (directories(), new("/zookeeper/quota/apps/ann/below", b""), false),
+        (directories(), set_acl("/zookeeper/quota/apps/ann"), false),
+        (directories(), new("/zookeeper/quota/apps/zookeeper_limits", QUOTA), true),
+        (vec![new("/zookeeper/quota/zooid", b"")], new("/zookeeper/quota/zooid/zookeeper_limits", QUOTA), true),
+        (quota(), put(ANN_LIMITS, QUOTA), false),
+        (quota(), put(ANN_STATS, QUOTA), false),
+        (quota(), delete(ANN_LIMITS), false),
+        (quota(), set_acl(ANN_LIMITS), false),
+        (quota(), new("/zookeeper/quota/apps/ann/zookeeper_limits/child", b""), false),
+        (quota(), remove("/zookeeper/quota/apps/ann"), false),
+        (quota(), remove("/zookeeper/quota/apps"), true),
+        (vec![], set_acl("/apps"), true),
+        (vec![], set_acl("/"), true),
+    ]
+}
+
+#[test]
+fn a_node_that_acts_on_a_subtree_from_outside_needs_admin_from_its_rules() {
+    for (row, (setup, request, affects_bob)) in control_requests().into_iter().enumerate() {
+        for (name, is_trial, is_permitted) in [
+            ("stranger:x", false, false),
+            ("bob:x", false, false),
+            ("writer:x", false, false),
+            ("ann:x", false, !affects_bob),
+            ("both:x", false, true),
+            ("stranger:x", true, false),
+        ] {
+            let mut fixture = Fixture::new(&[&TENANTS[..], &["/zooid"]].concat());
+            let rule = |owner| {
+                let entries = [(ALL, owner), (ALL, "both:x"), (ALL & !ADMIN, "writer:x")];
+                let acl = Some(entries.map(|it| Acl::new(it.0, "digest", it.1)).into());
+                let (enforced, trial) = if is_trial { (None, acl) } else { (acl, None) };
+                SubtreeAcl { enforced, trial }
+            };
+            fixture.commit([("/apps/ann", rule("ann:x")), ("/apps/bob", rule("bob:x"))]);
+            for request in &setup {
+                assert_eq!(fixture.error(fixture.admin, request), ErrorCode::Ok);
+            }
+            let client = fixture.keeper_client(name);
+            let expected = match is_permitted || is_trial {
+                true => ErrorCode::Ok,
+                false => ErrorCode::NoAuth,
+            };
+            let case = format!("row {row} as {name}, trial: {is_trial}");
+            assert_eq!(fixture.error(client, &request), expected, "{case}");
+            let acls = subtree_acls(&fixture.world.shared).unwrap();
+            let is_counted = acls.rules().any(|it| it.denials().requests == 1);
+            assert_eq!(is_counted, !is_permitted, "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_rule_leaves_the_fences_and_quotas_of_other_subtrees_alone() {
+    let mut fixture = Fixture::new(&[&TENANTS[..], &["/zooid", "/team"]].concat());
+    fixture.commit([
+        ("/apps/ann", rule(ALL, "digest", "ann:x")),
+        ("/team", rule(ALL, "digest", "lead:x")),
+        ("/team/public", rule(READ, "world", "anyone")),
+    ]);
+    fixture.write(&create(CLOSED, b"/apps/ann", 0));
+    let client = fixture.keeper_client("lead:x");
+    for request in [
+        raw(&set(CLOSED, b"/apps/anna\n/apps/ann/\n/apps/bob")),
+        raw(&set(CLOSED, b"/apps/ann")),
+        raw(&create("/zookeeper/quota/apps", b"", 0)),
+        raw(&create("/zookeeper/quota/apps/bob", b"", 0)),
+        raw(&create(
+            "/zookeeper/quota/apps/bob/zookeeper_limits",
+            QUOTA,
+            0,
+        )),
+        set_acl("/apps/bob"),
+        set_acl("/team"),
+    ] {
+        assert_eq!(
+            fixture.error(client, &request),
+            ErrorCode::Ok,
+            "{request:?}"
+        );
+    }
+}
+
+#[test]
+fn a_stranger_cannot_lift_a_fence_that_is_still_in_flight() {
+    let mut fixture = Fixture::new(&["/app", "/zooid", CLOSED]);
+    fixture.commit([("/app", rule(ALL, "digest", "ann:x"))]);
+    let stranger = fixture.connect(Vec::new());
+    fixture.world.send(fixture.admin, &set(CLOSED, b"/app"));
+    fixture.world.send(stranger, &set(CLOSED, b""));
+    fixture.world.sync();
+    assert_eq!(fixture.world.frames(stranger)[0].err(), ErrorCode::NoAuth);
 }
 
 #[test]
