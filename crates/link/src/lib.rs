@@ -5,8 +5,9 @@
 //! | read the source | [`stream`] (failover), [`source`] (batches), [`nodes`] (lookups), [`coverage`] (unreadable nodes), [`location`] (clones) |
 //! | write the target | [`mirror`], configured by [`map`] and [`acls`]; [`trust`] checks who can modify its state |
 //! | run a link | [`supervisor`] (active instance, retries), [`direct`] (the replication loop), [`metrics`] |
-//! | operate a link | [`status`], [`verify`], [`switchover`], [`promote`] |
+//! | operate a link | [`status`], [`verify`], [`switchover`], [`promote`]; `subtree_acls` finds the rules that the target lacks |
 
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
 pub mod acls;
@@ -40,6 +41,7 @@ mod session;
 pub mod source;
 pub mod status;
 pub mod stream;
+mod subtree_acls;
 pub mod supervisor;
 pub mod switchover;
 pub mod trust;

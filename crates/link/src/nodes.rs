@@ -188,6 +188,27 @@ impl SourceNodeClient {
         }
     }
 
+    /// Reads a virtual node, which a scan does not show. Returns `None` if the member fails, and `Some(None)` if it
+    /// has no such node.
+    pub(crate) async fn virtual_node_at(
+        &self,
+        member: usize,
+        path: &str,
+    ) -> anyhow::Result<Option<Option<Vec<u8>>>> {
+        let url = self.url(member, "nodes", path)?;
+        match self.get_json::<zooid_model::api::nodes::Node>(url).await {
+            Ok(None) => Ok(None),
+            Ok(Some(node)) if node.stat.czxid.0 != 0 => Ok(Some(None)),
+            Ok(Some(node)) => Ok(Some(Some(
+                node.encoding.decode(node.data.unwrap_or_default())?,
+            ))),
+            Err(error) => match error.downcast_ref() {
+                Some(RequestRejected(StatusCode::NOT_FOUND)) => Ok(Some(None)),
+                _ => Err(error),
+            },
+        }
+    }
+
     /// Passes each child name to `visit`; a missing node has none. Returns `None` if the member fails.
     pub(crate) async fn children_at(
         &self,

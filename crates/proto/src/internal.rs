@@ -1,6 +1,7 @@
 //! Items for Zooid's own crates. They are not offered to other programs, and any release may change them.
 
 pub mod connect_reason;
+pub mod rule_list;
 
 pub use crate::counter_jump::{counter_jump_acl, counter_jump_target};
 

@@ -3,6 +3,7 @@
 mod kafka;
 mod print;
 mod promote;
+mod rules;
 mod run;
 mod status;
 mod switch;

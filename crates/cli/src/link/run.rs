@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use zooid_config::{LogFormat, MessagesConfig};
+use zooid_link::internal::RuleMonitor;
 use zooid_link::metrics::LinkProbe;
 use zooid_link::supervisor::Shutdown;
 use zooid_link::{PathMap, direct};
@@ -11,7 +12,7 @@ use zooid_options::SourceArgs;
 use zooid_options::link::{ListenArgs, PreviousSourceArgs, ReplicationArgs};
 use zooid_runtime::platform::systemd;
 
-use super::TargetArgs;
+use super::{TargetArgs, rules};
 use crate::{executor, logging, signals};
 
 /// Replicate subtrees from one ensemble to another.
@@ -70,7 +71,11 @@ pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
         });
         let probe = LinkProbe::single(&args.name, &supervisor.metrics);
         let _http = args.listen.serve(&probe)?;
-        direct::run(&members, supervisor, &shutdown).await?;
+        let monitor = RuleMonitor::new(&members, &supervisor)?;
+        tokio::select! {
+            exit = direct::run(&members, supervisor, &shutdown) => exit?,
+            never = monitor.run(|warning| rules::log(warning, &args.target)) => match never {},
+        };
         Ok(ExitCode::SUCCESS)
     })?
 }

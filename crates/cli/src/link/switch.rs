@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use clap::Args;
 use zooid_link::EphemeralPolicy;
 use zooid_link::internal::{CounterGapError, CounterGapPolicy, dry_run_switchover, run_switchover};
@@ -12,10 +12,10 @@ use zooid_options::link::TrustArgs;
 use zooid_options::{Connection, SourceArgs};
 
 use super::print::{MAX_LISTED, ProgressPrinter, report, warn_about};
-use super::{TargetArgs, with_session};
+use super::{TargetArgs, rules, with_session};
 use crate::output::{print, print_error};
 use crate::text::shown;
-use crate::{executor, signals};
+use crate::{executor, prompt, signals};
 
 /// Move writes from the source of a link to its target without losing any.
 ///
@@ -78,6 +78,12 @@ pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
         with_session("source", &from, async |source| {
             if requires_login(&from).await && !requires_login(&to).await {
                 print_error("warning: only the source requires a login, and links do not copy users or settings");
+            }
+            if rules::warn(&members, (target, &args.target), &args.name, MAX_LISTED).await
+                && !args.dry_run
+                && prompt::ask("Switch although the target may lack these rules?") == Some(false)
+            {
+                bail!("nothing was changed: copy the subtree ACLs, then run this command again");
             }
             let printer = ProgressPrinter::new();
             let switchover = Switchover {

@@ -8,7 +8,7 @@ use zooid_link::verify::Report;
 use zooid_options::SourceArgs;
 
 use super::print::{MAX_LISTED, ProgressPrinter, report};
-use super::{TargetArgs, exit_code, with_session};
+use super::{TargetArgs, exit_code, rules, with_session};
 use crate::executor;
 use crate::output::{print, print_error};
 use crate::text::shown;
@@ -19,7 +19,8 @@ const DIGEST_BYTES: usize = 16;
 /// Compare the source and the target of a link, and list the differences.
 ///
 /// Nothing is written, and clients can keep writing. A node is reported as missing or extra in the target, as differing in data
-/// or acl, or as unreadable in the source. A subtree that does not exist in the source is reported as absent.
+/// or acl, or as unreadable in the source. A subtree that does not exist in the source is reported as absent. A subtree
+/// ACL that the target lacks gets a warning.
 ///
 /// Exit codes: 0, both sides are equal; 1, they differ or could not be compared in full.
 #[derive(Args)]
@@ -40,12 +41,17 @@ pub(super) struct VerifyArgs {
 
 pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let (members, connection) = (args.source.resolve()?.into(), args.target.resolve()?);
+    let limit = if args.all { usize::MAX } else { MAX_LISTED };
     let (result, counters) =
         executor::block_on(with_session("target", &connection, async |target| {
             let printer = ProgressPrinter::new();
-            verify_with_counters(&members, target, &args.name, &|step| printer.print(step)).await
+            let result =
+                verify_with_counters(&members, target, &args.name, &|step| printer.print(step))
+                    .await?;
+            drop(printer);
+            rules::warn(&members, (target, &args.target), &args.name, limit).await;
+            Ok(result)
         }))??;
-    let limit = if args.all { usize::MAX } else { MAX_LISTED };
     warn_about_counters(&counters, limit);
     print(&(digests(&result) + &report(&result, limit)))?;
     Ok(exit_code(result.is_equal()))

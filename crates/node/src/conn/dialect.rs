@@ -5,9 +5,11 @@ use super::{Conn, FrameResult, ReceiveContext};
 use crate::keeper::{self, Dialect, multi};
 use crate::read::ReadContext;
 use crate::reply;
+use crate::subtree_acls::encode_rule_list;
 use crate::time::ClockReading;
 use std::sync::atomic::Ordering;
 use zooid_proto::client::{GetDataRequest, GetDataResponse, RequestHeader};
+use zooid_proto::internal::rule_list::RULE_LIST;
 use zooid_proto::keeper::op;
 use zooid_proto::paging;
 use zooid_proto::records::Stat;
@@ -162,7 +164,13 @@ impl Conn {
         out: &mut Vec<u8>,
     ) -> Option<bool> {
         let path = get_data(body)?.path?;
-        let data = keeper::virtual_node(&self.shared, self.max_frame_bytes(), &path)?;
+        let data = match &*path {
+            RULE_LIST => {
+                encode_rule_list(&self.shared.subtree_acls, self.shared.settings(), &self.ids)
+                    .into()
+            }
+            path => keeper::virtual_node(&self.shared, self.max_frame_bytes(), path)?,
+        };
         let response = GetDataResponse {
             stat: Stat {
                 data_length: i32::try_from(data.len()).ok()?,

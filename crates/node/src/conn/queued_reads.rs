@@ -9,6 +9,7 @@ use super::{Conn, ReceiveContext};
 use crate::account::GUARANTEED_UNSENT_BYTES;
 use crate::keeper;
 use zooid_proto::client::RequestHeader;
+use zooid_proto::internal::rule_list::RULE_LIST;
 use zooid_proto::{Jute, OpClass, OpCode, Reader};
 use zooid_tree::internal::listing_bytes;
 
@@ -93,6 +94,7 @@ impl Conn {
         }
         let tree = batch.tree.as_ref().expect("the batch holds the tree lock");
         let stored_bytes = match tree.get(&path) {
+            None if path == RULE_LIST => return false,
             None => 0,
             Some(node) if code == OpCode::GetData.code() => node.data_len(),
             Some(node) if node.child_count() > MAX_LISTED_CHILDREN => return false,

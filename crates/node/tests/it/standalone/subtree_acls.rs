@@ -11,6 +11,7 @@ use zooid_node::internal::{
 };
 use zooid_node::sessions::password as public_password;
 use zooid_proto::client::*;
+use zooid_proto::internal::rule_list::{RULE_LIST, RuleList};
 use zooid_proto::keeper::{
     CheckStatRequest, FEATURE_FLAGS, FilteredListRequest, ListWithStatAndDataRequest, ReadOp,
     SubtreeRequest, WriteOp, op,
@@ -468,6 +469,34 @@ fn a_stranger_cannot_lift_a_fence_that_is_still_in_flight() {
     fixture.world.send(stranger, &set(CLOSED, b""));
     fixture.world.sync();
     assert_eq!(fixture.world.frames(stranger)[0].err(), ErrorCode::NoAuth);
+}
+
+#[test]
+fn the_rule_list_shows_entries_only_to_readers_and_never_a_hash() {
+    let mut fixture = Fixture::new(&[]);
+    let trial = SubtreeAcl {
+        enforced: None,
+        trial: rule(ALL, "digest", "ann:hash").enforced,
+    };
+    fixture.commit([
+        ("/ann", rule(ALL, "digest", "ann:hash")),
+        ("/bob", rule(ALL, "digest", "bob:hash")),
+        ("/tried", trial),
+    ]);
+    let ann = fixture.connect(vec![user("ann:hash")]);
+    let (_, body) = fixture.call(ann, &raw(&get(RULE_LIST, false)));
+    let data = Reader::new(&body).raw().unwrap().unwrap();
+    let rules = RuleList::read(&mut Reader::new(data))
+        .unwrap()
+        .rules
+        .unwrap();
+    assert_eq!(
+        Vec::from_iter(rules.iter().map(|it| (&*it.path, it.acl.clone()))),
+        [
+            ("/ann", Some(vec![Acl::new(ALL, "digest", "ann:x")])),
+            ("/bob", None)
+        ]
+    );
 }
 
 #[test]
