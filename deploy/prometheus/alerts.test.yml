@@ -336,6 +336,12 @@ tests:
       - {series: 'quota_count_limit_per_namespace{job="zookeeper", instance="zk1", key="small"}', values: '100x30'}
       - {series: 'quota_count_usage_per_namespace{job="zookeeper", instance="zk1", key="free"}', values: '50x30'}
       - {series: 'quota_count_limit_per_namespace{job="zookeeper", instance="zk1", key="free"}', values: '0x30'}
+      - {series: 'subtree_quota_used_ratio{job="zookeeper", instance="zk2", path="/apps/a"}', values: '1x30'}
+      - {series: 'subtree_quota_used_ratio{job="zookeeper", instance="zk2", path="/apps/b"}', values: '0.1x30'}
+      - {series: 'subtree_quota_used_ratio{job="zookeeper", instance="zk2"}', values: '0.92x30'}
+      - {series: 'subtree_quotas_unlisted{job="zookeeper", instance="zk2"}', values: '1x30'}
+      - {series: 'quota_count_usage_per_namespace{job="zookeeper", instance="zk2", key="apps"}', values: '95x30'}
+      - {series: 'quota_count_limit_per_namespace{job="zookeeper", instance="zk2", key="apps"}', values: '100x30'}
     alert_rule_test:
       - {alertname: ZooKeeperQuotaNearlyUsed, eval_time: 5m, exp_alerts: []}
       - alertname: ZooKeeperQuotaNearlyUsed
@@ -348,6 +354,14 @@ tests:
           - exp_labels: {instance: zk1, job: zookeeper, key: large, severity: warning}
             exp_annotations:
               summary: "/large uses 99% of its quota."
+              runbook_url: docs/reference/alerts.md#zookeeperquotanearlyused
+          - exp_labels: {instance: zk2, job: zookeeper, key: apps/a, path: /apps/a, severity: warning}
+            exp_annotations:
+              summary: "/apps/a uses 100% of its quota."
+              runbook_url: docs/reference/alerts.md#zookeeperquotanearlyused
+          - exp_labels: {instance: zk2, job: zookeeper, severity: warning}
+            exp_annotations:
+              summary: "An unlisted subtree uses 92% of its quota."
               runbook_url: docs/reference/alerts.md#zookeeperquotanearlyused
 
   - name: ZooKeeperSlowDisk

@@ -162,14 +162,18 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of data in memory."
           runbook_url: docs/reference/alerts.md#zookeepertreeislarge
 
+      # Apache ZooKeeper and Zooid before 0.1.4 report only the sum of the quotas below each top-level node.
       - alert: ZooKeeperQuotaNearlyUsed
         expr: |
-          quota_count_usage_per_namespace{job="zookeeper"} / (quota_count_limit_per_namespace{job="zookeeper"} > 0) > 0.9
-            or quota_bytes_usage_per_namespace{job="zookeeper"} / (quota_bytes_limit_per_namespace{job="zookeeper"} > 0) > 0.9
+          label_replace(subtree_quota_used_ratio{job="zookeeper"} > 0.9, "key", "$1", "path", "/(.*)")
+            or (
+              quota_count_usage_per_namespace{job="zookeeper"} / (quota_count_limit_per_namespace{job="zookeeper"} > 0) > 0.9
+                or quota_bytes_usage_per_namespace{job="zookeeper"} / (quota_bytes_limit_per_namespace{job="zookeeper"} > 0) > 0.9
+            ) unless ignoring (key) subtree_quotas_unlisted{job="zookeeper"}
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: /{{ $labels.key }} uses {{ $value | humanizePercentage }} of its quota.
+          summary: "{{ if $labels.key }}/{{ $labels.key }}{{ else }}An unlisted subtree{{ end }} uses {{ $value | humanizePercentage }} of its quota."
           runbook_url: docs/reference/alerts.md#zookeeperquotanearlyused
 
   - name: zookeeper-integrity

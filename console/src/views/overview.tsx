@@ -12,6 +12,7 @@ import type { EnsembleHealth as All } from '../types';
 import { Busiest } from './busiest';
 import { Findings, MemberTable, useRates } from './ensemble';
 import { gauge, requests, stage, took } from './series';
+import { SubtreeUsage } from './usage';
 
 const REFRESH_MS = 2000;
 const URL = 'v1/members?traffic=true';
@@ -42,6 +43,7 @@ export function Overview() {
           <MemberTable all={data} />
         </>
       )}
+      <SubtreeUsage />
       <Traffic all={data} own={scrapes.at(-1)} />
     </>
   );

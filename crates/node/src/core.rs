@@ -169,6 +169,7 @@ impl ServerCore {
             let item = self.pipeline.queue.pop_front();
             cost += self.finish(&mut tree, item.expect("the queue has a ready item"));
         }
+        shared.subtree_requests.refresh(&tree, &shared.subtree_acls);
         self.pipeline.end_run();
         self.is_ready()
     }

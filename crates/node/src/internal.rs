@@ -22,6 +22,7 @@ pub use crate::subtree_acls::{
     LastDenial, MAX_RULE_PATHS, RuleChange, SubtreeAcls, SubtreeRule, describe_client,
     explain_access, explain_unmatchable, validate_rule, validate_rule_syntax,
 };
+pub use crate::subtree_requests::RequestCounts;
 pub use crate::transfer::guarded::GuardedNodes;
 
 use crate::account::ClientUsage;
@@ -220,6 +221,11 @@ pub fn policy_state(shared: &ServerState) -> &Arc<PolicyState> {
 /// The rules in force, or `None` if there are none.
 pub fn subtree_acls(shared: &ServerState) -> Option<Arc<SubtreeAcls>> {
     shared.subtree_acls.get()
+}
+
+/// The paths that have usage metrics, each with this server's requests.
+pub fn subtree_requests(shared: &ServerState) -> std::collections::BTreeMap<String, RequestCounts> {
+    shared.subtree_requests.counts()
 }
 
 /// Whether `session.secretPasswords` is in force.

@@ -20,7 +20,8 @@
 //! - [`capacity`]: the memory and disk space that is left; `alarms`: refusing writes without it
 //! - [`feed`]: committed transactions for backups and change streams; [`audit`]: the audit log
 //! - [`throttle`]: connection rate limiting; [`limits`]: the rules of `zooid limit`; [`time`]: clock values
-//! - [`stats`]: metrics, including [`operations`], [`stages`], [`hottest`], [`ranking`] and [`namespaces`]
+//! - [`stats`]: metrics, including [`operations`], [`stages`], [`hottest`], [`ranking`], [`namespaces`] and
+//!   `subtree_requests`
 //!
 //! For a read, `conn` parses the frame, takes the tree's read lock and drains its mailbox, and then
 //! `read` appends the reply.
@@ -88,6 +89,7 @@ pub mod startup;
 pub mod stats;
 pub mod storage;
 mod subtree_acls;
+mod subtree_requests;
 mod summary;
 pub mod throttle;
 pub mod time;

@@ -97,7 +97,10 @@ impl NamespaceMetrics {
 fn record(all: &Mutex<BTreeMap<String, Summary>>, path: &str, bytes: usize, weight: u32) {
     if let Some(summary) = of(&mut all.lock(), path) {
         // Java measures the path in UTF-16 code units.
-        let bytes = path.encode_utf16().count() + bytes;
+        let bytes = match path.is_ascii() {
+            true => path.len() + bytes,
+            false => path.encode_utf16().count() + bytes,
+        };
         summary.add_for(i64::try_from(bytes).unwrap_or(i64::MAX), weight.into());
     }
 }

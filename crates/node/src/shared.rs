@@ -25,6 +25,7 @@ use crate::sessions::Sessions;
 use crate::stats::{Stats, Summary};
 use crate::storage::StorageState;
 use crate::subtree_acls::SharedSubtreeAcls;
+use crate::subtree_requests::SubtreeRequests;
 use crate::throttle::ConnectionThrottle;
 use crate::time::ClockReading;
 use hashbrown::HashMap;
@@ -101,6 +102,7 @@ pub struct ServerState {
     pub(crate) leader_priority: crate::leader_priority::LeaderPriority,
     /// The rules of `zooid subtree-acl`, which `policy` maintains.
     pub(crate) subtree_acls: SharedSubtreeAcls,
+    pub(crate) subtree_requests: SubtreeRequests,
     /// The administrators that are not stored in the tree.
     pub administrators: Administrators,
     /// Starts SASL exchanges. Unset if SASL is not configured.
@@ -159,6 +161,7 @@ impl ServerState {
             limits,
             policy: Arc::default(),
             subtree_acls: SharedSubtreeAcls::default(),
+            subtree_requests: SubtreeRequests::default(),
             administrators: Administrators::default(),
             exchanges: OnceLock::new(),
             auditor: OnceLock::new(),
@@ -194,6 +197,7 @@ impl ServerState {
             next_conn: AtomicU64::new(1),
         };
         shared.policy.load(&shared, &shared.tree.read(), true);
+        (shared.subtree_requests).load(&shared.tree.read(), &shared.subtree_acls);
         shared
     }
 
@@ -304,6 +308,7 @@ impl ServerState {
         *current = tree;
         self.limits.load(&current);
         self.policy.load(self, &current, true);
+        self.subtree_requests.load(&current, &self.subtree_acls);
         self.generation.fetch_add(1, Ordering::Relaxed);
         drop(current);
         // Wait for any snapshot that has already passed its last generation check.

@@ -209,6 +209,12 @@ pub(crate) struct SharedSubtreeAcls {
 }
 
 impl SharedSubtreeAcls {
+    /// Grows with each change of the rules.
+    #[inline]
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn get(&self) -> Option<Arc<SubtreeAcls>> {
         self.current.read().clone()
     }

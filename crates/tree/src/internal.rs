@@ -2,10 +2,22 @@
 
 pub use crate::load::batch::{BatchHasher, BatchLoader, IndexJob, SnapshotBatch};
 pub use crate::reap::{ReapCursor, ReapStep};
+pub use crate::subtree_size::{SubtreeCounter, SubtreeSize};
 use crate::{ConnId, WatchUsage, Watches};
 
 /// The name of the node that holds the usage of a quota.
 pub const QUOTA_STATS: &str = crate::quota::STATS;
+
+/// The paths that have a quota, in order.
+pub fn quota_paths(tree: &crate::Tree) -> impl Iterator<Item = &str> {
+    tree.quotas.paths()
+}
+
+/// Grows whenever [`quota_paths`] may have changed.
+#[inline]
+pub fn quota_version(tree: &crate::Tree) -> u64 {
+    tree.quotas.version
+}
 
 pub fn bytes_of(watches: &Watches, conn: ConnId) -> usize {
     watches.bytes_of(conn)

@@ -37,6 +37,7 @@ mod payload;
 pub mod quota;
 mod reap;
 mod slab;
+mod subtree_size;
 pub mod tree;
 pub mod visit;
 pub mod walk;

@@ -133,9 +133,15 @@ pub(crate) struct Quotas {
     stats_by_path: BTreeMap<Box<str>, Box<str>>,
     /// The memory of that map.
     pub(crate) used_bytes: usize,
+    /// The number of changes to that map.
+    pub(crate) version: u64,
 }
 
 impl Quotas {
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &str> {
+        self.stats_by_path.keys().map(|path| &**path)
+    }
+
     /// Returns the deepest quota at or above `path`. As in Java, the root never has one.
     fn deepest(&self, path: &str) -> Option<(&str, &str)> {
         let mut at = path;
@@ -174,6 +180,7 @@ impl Quotas {
                 .is_none()
             {
                 self.used_bytes += Self::entry_bytes(path);
+                self.version += 1;
             }
         }
     }
@@ -181,6 +188,7 @@ impl Quotas {
     fn remove(&mut self, path: &str) {
         if self.stats_by_path.remove(path).is_some() {
             self.used_bytes -= Self::entry_bytes(path);
+            self.version += 1;
         }
     }
 

@@ -89,6 +89,11 @@ impl Traversal {
         self.visit_node(tree, children[next])
     }
 
+    /// Returns the number of subtrees that have not been begun.
+    pub(crate) fn tops_left(&self) -> usize {
+        self.tops.len()
+    }
+
     /// Skips the descendants of the node returned last.
     pub fn leave(&mut self) {
         self.open.pop();

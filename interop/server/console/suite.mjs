@@ -453,6 +453,20 @@ const CHECKS = {
     change('remove', '/tenant');
   },
 
+  'the overview shows the usage of each tenant': async ({ page, ensemble }) => {
+    const [full, odd] = ['/teams/full', `/teams/${BAD}`];
+    ensemble.shell(['create /teams', `create ${full}`, `create ${full}/1 abc`, `create '${odd}'`, `setquota -n 2 ${full}`]);
+    const change = (...words) => ensemble.administer(ensemble.members[0], 'subtree-acl', ...words);
+    change('set', odd, 'ip:192.0.2.0/24:cdrwa', '--trial');
+    const row = (hasText) => page.getByRole('region', { name: 'Usage by subtree' }).getByRole('row').filter({ hasText });
+    await row(full).getByText('2 of 2').waitFor();
+    await row(full).getByText('100%').waitFor();
+    await row(odd).locator('[data-label="Nodes"]').getByText('1').waitFor();
+    await row(odd).locator('[data-label="Requests/s"]').getByText('0').waitFor();
+    change('remove', odd);
+    ensemble.shell([`delquota ${full}`]);
+  },
+
   'a restore is previewed': async ({ open, page, ensemble }) => {
     await open('#/backups');
     const point = page.getByRole('link', { name: 'Preview' }).last();

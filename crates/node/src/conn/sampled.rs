@@ -67,6 +67,9 @@ impl SampledRead<'_> {
             .add(took_us, weight.into());
         let took_ms = (took_us / 1000) as i64;
         stats.read_ms.add_for(took_ms, weight.into());
+        if shared.subtree_requests.has_paths() {
+            count_for_subtrees(shared, Access::Read, (op, body), weight);
+        }
         let path = path(op, body);
         let (client, times) = (link.peer.ip(), (weight, reply.len()));
         let hottest = &shared.stats.hottest;
@@ -147,6 +150,14 @@ impl Conn {
         now: ClockReading,
     ) -> bool {
         let stats = &shared.stats;
+        if shared.subtree_requests.has_paths() {
+            let access = if op == OpCode::Sync {
+                Access::Read
+            } else {
+                Access::Write
+            };
+            count_for_subtrees(shared, access, (op, body), weight);
+        }
         let mut paths = Vec::new();
         if op == OpCode::Multi {
             let from = &mut Reader::of_request(body);
@@ -167,6 +178,23 @@ impl Conn {
             hottest.note_path(Access::Write, path, weight, now.mono_ms);
         }
         self.link.trace.begin(&stats.stages, weight)
+    }
+}
+
+#[cold]
+fn count_for_subtrees(
+    shared: &ServerState,
+    access: Access,
+    (op, body): (OpCode, &[u8]),
+    weight: u32,
+) {
+    let op = if op == OpCode::MultiRead {
+        OpCode::Multi
+    } else {
+        op
+    };
+    if let Some(path) = first_path(op, body) {
+        shared.subtree_requests.record(access, &path, weight);
     }
 }
 

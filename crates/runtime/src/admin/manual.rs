@@ -54,6 +54,16 @@ Example queries:
 | top writers | `topk(5, hot_path_requests_per_second{kind=\"write\"})`, `topk(5, hot_client_bytes_per_second)` |
 | request rate by operation | `rate(operation_requests_total[5m])` |
 | expiring certificates | `certificate_renewal_overdue == 1` |
+| request rate by tenant | `sum by (path) (rate(subtree_requests_total[5m]))` |
+
+### Usage per subtree
+
+The `subtree_` usage metrics list every path with a [subtree ACL](subtree-acls.md), and the first 1,000 quotas in path order. That is at most
+2,000 paths with 7 series each. A quota is unlisted if its path is [private](security.md#names-in-metrics) or longer than 1,024 bytes.
+
+- A path's values include the listed paths below it. A multi counts as one request, for its first path.
+- With a quota, nodes and bytes are those of `listquota`. Otherwise a scrape counts them, without blocking writes for long.
+- Above about 16,000 such nodes, a scrape gets the result of the previous count. A count pauses for 100 times its duration, up to 5 minutes.
 ";
 
 const JAVA: &str = "

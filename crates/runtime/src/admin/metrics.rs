@@ -5,6 +5,7 @@
 
 use crate::admin::java;
 pub use crate::admin::mntr::dump;
+use crate::admin::subtree_usage::UsageReport;
 use crate::admin::value::{Fields, Value};
 #[doc(hidden)]
 pub use crate::compat::admin_metrics::*;
@@ -12,6 +13,7 @@ use crate::security::visibility::ReadPermissions;
 use crate::state::{MemberState, Server};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_config::{MetricsConfig, MetricsProvider};
 use zooid_node::ClockReading;
@@ -57,6 +59,8 @@ pub struct MetricsSnapshot<'a> {
     pub(super) is_recent: bool,
     /// Whether the reader may see every path and client.
     pub(super) is_for_administrator: bool,
+    /// Several metrics share it.
+    pub(super) subtree_usage: OnceLock<UsageReport>,
 }
 
 impl<'a> MetricsSnapshot<'a> {
@@ -70,6 +74,7 @@ impl<'a> MetricsSnapshot<'a> {
             data: server.data_status(),
             is_recent: true,
             is_for_administrator: false,
+            subtree_usage: OnceLock::new(),
         }
     }
 
@@ -497,11 +502,11 @@ pub fn files_allowed() -> u64 {
     limit.current.unwrap_or(u64::MAX)
 }
 
-const LIMITS: &str = "/zookeeper_limits";
+pub(super) const LIMITS: &str = "/zookeeper_limits";
 const STATS: &str = "/zookeeper_stats";
 
 /// A hard limit takes precedence over a soft one.
-fn first_set(hard: i64, soft: i64) -> i64 {
+pub(super) fn first_set(hard: i64, soft: i64) -> i64 {
     if hard > -1 { hard } else { soft }
 }
 
@@ -527,7 +532,10 @@ fn quotas(
 
 /// Returns the leaves of the quota subtree whose paths end with `leaf`. It locks the tree for one node
 /// at a time, so that a write does not wait for all quotas.
-fn quota_nodes(tree: &RwLock<Tree>, leaf: &str) -> impl Iterator<Item = (String, QuotaStats)> {
+pub(super) fn quota_nodes(
+    tree: &RwLock<Tree>,
+    leaf: &str,
+) -> impl Iterator<Item = (String, QuotaStats)> {
     let mut paths = vec![QUOTA.to_owned()];
     std::iter::from_fn(move || {
         loop {

@@ -45,6 +45,8 @@ pub(crate) mod self_report;
 mod sequences;
 pub mod shed;
 pub mod state_dump;
+mod subtree_metrics;
+mod subtree_usage;
 pub mod text;
 pub mod value;
 pub mod zooid_metrics;

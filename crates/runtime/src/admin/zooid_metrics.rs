@@ -8,6 +8,7 @@ use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, hist
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::ranking_metrics::{self as ranking, COST, DELAY, GROWTH};
 use crate::admin::sequences;
+use crate::admin::subtree_metrics as subtrees;
 #[doc(hidden)]
 pub use crate::compat::admin_own::*;
 use crate::net::tls_accept::max_handshakes;
@@ -65,6 +66,13 @@ own! {
     Gauge access_rules_fingerprint { "" }, |at| access(at, |it| it.fingerprint), "Equal on members that enforce the same users and login settings.";
     Gauge policy_has_access_rules { "" }, |at| access(at, |it| it.has_access_rules.into()), "1 if the replicated policy has users, login settings or subtree ACLs, which Apache ZooKeeper ignores.";
     Counter subtree_acl_denials_total { "path, mode" }, subtree_acl_denials, "Requests that each subtree ACL has denied on this server. mode is enforced, or trial for requests that it would have denied.";
+    Gauge subtree_nodes { "path" }, |at| subtrees::gauges(at, |it| it.nodes), "Nodes at and below each path that has a quota or a subtree ACL.";
+    Gauge subtree_data_bytes { "path" }, |at| subtrees::gauges(at, |it| it.bytes), "Data of those nodes.";
+    Counter subtree_requests_total { "path, kind" }, subtrees::requests, "Requests to this server at and below that path, including failed ones. kind is read or write. Busy connections are sampled.";
+    Gauge subtree_quota_nodes { "path" }, |at| subtrees::gauges(at, |it| it.node_limit), "The quota on subtree_nodes: the hard limit, or else the soft one.";
+    Gauge subtree_quota_bytes { "path" }, |at| subtrees::gauges(at, |it| it.byte_limit), "The quota on subtree_data_bytes.";
+    Gauge subtree_quota_used_ratio { "path" }, subtrees::ratios, "The used share of the nearer of those two limits. An empty path stands for the fullest unlisted quota.";
+    Gauge subtree_quotas_unlisted { "" }, subtrees::unlisted, "Quotas without series of their own, because there are too many or their paths are private.";
     Gauge policy_fault { "" }, policy_fault, "1 if the replicated policy is invalid, this member cannot apply it or read its password file, or a run-time change overrides a stricter access setting.";
     Gauge client_connections_limit { "" }, connections_limit, "Number of connections at which new clients are refused: the lowest of maxCnxns, the clients' share of the open file limit, and what fits in memory.";
     Gauge client_addresses_at_limit { "" }, addresses_at_limit, "Client addresses that have maxClientCnxns connections, so that their next one is refused.";

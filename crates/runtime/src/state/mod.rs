@@ -6,6 +6,7 @@ pub(crate) mod backup_metrics;
 pub mod error;
 pub(crate) mod events;
 pub(crate) mod runtime_state;
+pub(crate) mod subtree_sizes;
 #[doc(hidden)]
 pub mod testing;
 

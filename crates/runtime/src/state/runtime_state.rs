@@ -6,6 +6,7 @@ use crate::settings::reload::Reloader;
 use crate::settings::reload::summary::AccessSummary;
 use crate::state::Server;
 use crate::state::events::EventLog;
+use crate::state::subtree_sizes::SubtreeSizes;
 use crate::tasks::inbox::{CoreMessage, CoreSender};
 use parking_lot::{Mutex, RwLock};
 use std::net::SocketAddr;
@@ -30,6 +31,7 @@ pub(crate) struct RuntimeState {
     pub tls_address: RwLock<Option<SocketAddr>>,
     pub events: EventLog,
     pub open_streams: OpenStreams,
+    pub subtree_sizes: SubtreeSizes,
     /// `None` unless the server keeps within the measured memory of its process.
     pub memory: Mutex<Option<MeasuredMemory>>,
 }
@@ -59,6 +61,7 @@ impl RuntimeState {
             tls_address: RwLock::new(tls_address),
             events: EventLog::default(),
             open_streams: OpenStreams::default(),
+            subtree_sizes: SubtreeSizes::default(),
             memory: Mutex::new(None),
         })
     }
