@@ -3,9 +3,12 @@
 //! The node `/zooid/closed` lists one subtree per line, as `PATH`, or as `PATH 0xSESSION` to exempt
 //! one session.
 
+use crate::auth::is_administrator;
+use crate::{Settings, acl};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use zooid_proto::path;
+use zooid_proto::records::{Acl, Id};
 use zooid_proto::reserved::{CLOSED, SYSTEM_SUBTREES};
 use zooid_tree::Tree;
 use zooid_tree::visit::is_below;
@@ -27,6 +30,18 @@ pub(crate) fn changed_subtrees(old: Option<&WriteFences>, data: &[u8]) -> BTreeS
     let new = BTreeSet::from_iter(subtrees(data));
     let changed = old.symmetric_difference(&new);
     changed.map(|(top, _)| top.clone()).collect()
+}
+
+/// Whether a client matches every entry of the nodes' ACLs that grants writes. Otherwise its fence could block writes
+/// that others may make and it may not.
+pub(crate) fn may_change<'a>(
+    settings: &Settings,
+    mut acls: impl Iterator<Item = &'a [Acl<'static>]>,
+    ids: &[Id<'_>],
+) -> bool {
+    settings.skip_acl
+        || is_administrator(ids)
+        || acls.all(|list| acl::has_all_writes(settings, list, ids))
 }
 
 /// Logs the closed subtrees when a server starts serving. Java ignores the node, so data migrated

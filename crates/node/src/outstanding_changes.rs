@@ -4,8 +4,6 @@
 mod growth;
 
 use crate::Settings;
-use crate::acl;
-use crate::auth::SUPER;
 use crate::closed::WriteFences;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -127,17 +125,14 @@ impl OutstandingChanges {
         }
     }
 
-    /// Rejects a change to the list of closed subtrees unless the client matches every ACL entry
-    /// that grants writes. Otherwise it could block writes that others may make and it may not.
+    /// Rejects a change to the list of closed subtrees that the ACLs of the nodes do not permit.
     pub(crate) fn check_may_close(
         &self,
         tree: &Tree,
         settings: &Settings,
         ids: &[Id<'_>],
     ) -> Result<(), ErrorCode> {
-        let may_all = settings.skip_acl
-            || ids.iter().any(|id| id.scheme() == SUPER)
-            || (self.acls(tree)).all(|list| acl::has_all_writes(settings, list, ids));
+        let may_all = crate::closed::may_change(settings, self.acls(tree), ids);
         may_all.then_some(()).ok_or(ErrorCode::NoAuth)
     }
 

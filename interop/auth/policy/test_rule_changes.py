@@ -163,6 +163,12 @@ def test_check_agrees_with_the_server_and_denials_has_every_member(deploy):
         ("/free", "trial", "server.1", "ip", 1, "changes"),
         ("/private", "enforced", "server.1", "ip", 1, "history"),
     }
+    d.zooid("create", "-p", "/zooid/closed", "/app")
+    assert reason("/app/open", "sasl:app", "write") == (1, "a write fence in /zooid/closed makes it read-only")
+    assert reason("/app/open", "sasl:app", "read")[0] == 0
+    d.zooid("cli", "setAcl", "/zooid", "world:anyone:cdrwa")
+    for operation in "delete", "set-acl":
+        assert reason("/zooid/closed", "world:anyone", operation) == (1, "a fence in it needs ADMIN from the subtree ACLs that it affects")
     d.hosts[1].stop()
     assert "skipped server.1" in acl(d, "denials").stderr
 

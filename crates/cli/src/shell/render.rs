@@ -143,7 +143,7 @@ fn rejection(error: &Error, path: &str) -> String {
         }
         Some(ErrorCode::NoAuth) if path == CLOSED => {
             format!(
-                "Insufficient permission : {path} (when ACLs protect other nodes, only super may change this one: run `addauth` first. A fence also needs ADMIN from the subtree ACLs that it affects)"
+                "Insufficient permission : {path} (a fence needs ADMIN from the subtree ACLs that it affects, and when ACLs protect other nodes, only super may change this one: connect as an administrator, or run `addauth` first)"
             )
         }
         Some(ErrorCode::NoAuth) if is_guarded(path) => {

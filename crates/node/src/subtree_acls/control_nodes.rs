@@ -90,7 +90,7 @@ impl SubtreeAcls {
     }
 
     /// The rules that decide any request in the subtree `top`, and do not grant ADMIN to `ids`.
-    fn denying_control<'a>(
+    pub(super) fn denying_control<'a>(
         &'a self,
         settings: &'a Settings,
         top: &'a str,

@@ -2,12 +2,15 @@
 
 use super::{RequestDenials, SubtreeAcls, SubtreeCheck, SubtreeRule, denied_operation};
 use crate::auth::is_administrator;
-use crate::{ServerState, acl};
+use crate::{ServerState, acl, closed};
 use std::sync::atomic::AtomicU64;
 use zooid_proto::client::{CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest};
 use zooid_proto::internal::is_guarded;
 use zooid_proto::records::{Acl, Id, perms};
+use zooid_proto::reserved::{CLOSED, SYSTEM_SUBTREES};
 use zooid_proto::{Jute, OpCode, Writer, path};
+use zooid_tree::Tree;
+use zooid_tree::visit::is_below;
 
 /// Whether a client may perform one operation, and the ACLs that were checked.
 pub struct AccessExplanation {
@@ -78,6 +81,12 @@ pub fn explain_access(
     } else if permission != perms::READ && is_guarded(path) {
         is_allowed = false;
         Some("only the commands that manage access change this node")
+    } else if let Some(why) = is_allowed
+        .then(|| fence_refusal(shared, &tree, path, permission, ids))
+        .flatten()
+    {
+        is_allowed = false;
+        Some(why)
     } else {
         is_administrator(ids).then_some("a super user bypasses all ACLs")
     };
@@ -86,6 +95,36 @@ pub fn explain_access(
         checks,
         exception,
     }
+}
+
+/// Says why the present fences refuse a write that the ACLs permit. A new fence depends on the data of the request.
+fn fence_refusal(
+    shared: &ServerState,
+    tree: &Tree,
+    path: &str,
+    permission: i32,
+    ids: &[Id<'static>],
+) -> Option<&'static str> {
+    if permission == perms::READ {
+        return None;
+    }
+    let data = tree.get(CLOSED).and_then(|node| node.data());
+    let fences = closed::subtrees(data.unwrap_or_default());
+    if path != CLOSED {
+        let is_fenced = fences.iter().any(|(top, _)| is_below(path, top))
+            && !SYSTEM_SUBTREES.iter().any(|top| is_below(path, top));
+        return is_fenced.then_some("a write fence in /zooid/closed makes it read-only");
+    }
+    let (settings, acls) = (shared.settings(), shared.subtree_acls.get());
+    let is_denied = |(top, _): &(String, _)| {
+        let mut denying = (acls.iter()).flat_map(|it| it.denying_control(settings, top, ids));
+        denying.any(|rule| !rule.is_trial)
+    };
+    if matches!(permission, perms::DELETE | perms::ADMIN) && fences.iter().any(is_denied) {
+        return Some("a fence in it needs ADMIN from the subtree ACLs that it affects");
+    }
+    let may_close = permission == perms::ADMIN || closed::may_change(settings, tree.acls(), ids);
+    (!may_close).then_some("the client does not match every node ACL entry that grants writes")
 }
 
 fn check_rules(
