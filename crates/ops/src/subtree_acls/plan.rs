@@ -69,7 +69,7 @@ pub struct RulePlan {
     pub unlisted: Vec<(String, bool)>,
     /// The connected clients that lose access, or would through a new trial.
     pub clients: Vec<(Member, AffectedClient)>,
-    /// Why a new rule may not do what was meant.
+    /// Why the change may not do what was meant.
     pub warnings: Vec<String>,
     /// Why others than `clients` may lose access.
     pub risks: Vec<String>,
@@ -104,7 +104,7 @@ impl RulePlan {
             changes: differences(&old, &new),
             unlisted: request.unlisted(&new),
             clients: Vec::new(),
-            warnings: Vec::new(),
+            warnings: successors(&old, &new),
             risks: request.dropped_entries(&old).into_iter().collect(),
             objection: enforced.find_map(|(path, ..)| objection(path, &listed, &new)),
             views,
@@ -284,6 +284,24 @@ fn differences(old: &Rules, new: &Rules) -> Vec<RuleDiff> {
     }))
 }
 
+/// Says what decides the requests of each path that loses its enforced rule.
+fn successors(old: &Rules, new: &Rules) -> Vec<String> {
+    let removed =
+        paths(old, new).filter(|(_, old, new)| old.enforced.is_some() && new.enforced.is_none());
+    let describe = |path: &str| {
+        // An ancestor sorts before the paths below it, so the last match is the nearest.
+        let mut above = new.iter().rev().filter(|(top, _)| is_within(path, top));
+        match above.find_map(|(top, at)| Some((top, at.enforced.as_deref()?))) {
+            Some((top, list)) => format!(
+                "{path} falls under the rule at {top} ({})",
+                acl::format(list)
+            ),
+            None => format!("no rule is left for {path}, so only the ACLs of its nodes protect it"),
+        }
+    };
+    removed.map(|(path, ..)| describe(path)).collect()
+}
+
 /// Says why the running trials forbid a new enforced rule at `top`.
 fn objection(top: &str, listed: &[SubtreeAclView], new: &Rules) -> Option<String> {
     let mut trials = listed.iter().filter(|it| it.is_trial);
@@ -293,7 +311,7 @@ fn objection(top: &str, listed: &[SubtreeAclView], new: &Rules) -> Option<String
     {
         return Some(format!(
             "in the last hour, the trial at {} would have denied a request: {}\n\
-             Give that client a login or a permission, and repeat the trial. To deny it, add --force",
+             Give that client a login or a permission, and start a trial of the changed ACL. To deny it, add --force",
             escape(top),
             describe_denial(last)
         ));
