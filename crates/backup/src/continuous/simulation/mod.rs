@@ -2,6 +2,10 @@
 //!
 //! `HOURS=1000 SEED=1 cargo test -p zooid-backup --lib simulation::seeds` runs further seeds, and `TRACE=1` also prints
 //! each stored object of a failing one.
+//!
+//! The seeds 4335 and 7583 fail, and are contrived. A clone uploads its own transactions while the original's writer is
+//! within a round, and members are wiped. That writer's next checkpoint then hides the clone's, so the timeline keeps both
+//! segments. The manual states this limit under "Timelines and clones".
 
 mod checks;
 mod faults;
