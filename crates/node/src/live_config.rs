@@ -8,6 +8,9 @@ use zooid_config::Config;
 /// comparison holds the tree's lock.
 const RECENT_CONFIGS: usize = 1024;
 
+/// The current index before the first reload.
+const UNPUBLISHED: usize = usize::MAX;
+
 /// The configuration of the last reload.
 ///
 /// Readers hold plain references, as the released accessors do, so no configuration is freed. Each different one
@@ -16,7 +19,7 @@ pub struct LiveConfig {
     configs: Chunk,
     /// The number of slots that have been handed out.
     reserved: AtomicUsize,
-    /// An index into `configs`. It is out of bounds before the first reload.
+    /// An index into `configs`, or [`UNPUBLISHED`].
     current: AtomicUsize,
     access_version: AtomicU64,
 }
@@ -36,13 +39,16 @@ impl Chunk {
     }
 
     #[inline]
-    fn get(&self, mut index: usize) -> Option<&Config> {
-        let mut chunk = self;
-        while index >= chunk.slots.len() {
-            index -= chunk.slots.len();
-            chunk = chunk.next.get()?;
+    fn get(&self, index: usize) -> Option<&Config> {
+        match self.slots.get(index) {
+            Some(slot) => slot.get().map(|config| &**config),
+            None => self.get_later(index),
         }
-        chunk.slots[index].get().map(|config| &**config)
+    }
+
+    #[cold]
+    fn get_later(&self, index: usize) -> Option<&Config> {
+        self.next.get()?.get(index - self.slots.len())
     }
 
     fn store(&self, index: usize, config: &Config) {
@@ -62,7 +68,7 @@ impl Default for LiveConfig {
         LiveConfig {
             configs: Chunk::new(RECENT_CONFIGS),
             reserved: AtomicUsize::new(0),
-            current: AtomicUsize::new(usize::MAX),
+            current: AtomicUsize::new(UNPUBLISHED),
             access_version: AtomicU64::new(0),
         }
     }
@@ -76,7 +82,10 @@ impl LiveConfig {
     /// Returns `None` before the first reload.
     #[inline]
     pub fn get(&self) -> Option<&Config> {
-        self.configs.get(self.current.load(Ordering::Acquire))
+        match self.current.load(Ordering::Acquire) {
+            UNPUBLISHED => None,
+            index => self.configs.get(index),
+        }
     }
 
     /// Stores a configuration without publishing it, unless a recent one is equal.
