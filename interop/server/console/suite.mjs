@@ -352,7 +352,7 @@ const CHECKS = {
     // Without a second scrape, the line can only come from the history.
     let scrapes = 0;
     await page.goto('about:blank');
-    await page.route(/\/metrics\?/, (route) => (scrapes++ === 0 ? route.continue() : route.abort()));
+    await page.route(/\/metrics\?(?!.*subtree_)/, (route) => (scrapes++ === 0 ? route.continue() : route.abort()));
     await page.goto(home.url);
     await open('#/charts');
     const line = await page.getByRole('img', { name: 'Outstanding requests' }).locator('path').getAttribute('d');
