@@ -75,7 +75,7 @@ jobs:
         include:
           - release: 0.1.3
             commit: b48404177589c00c1527bd8daa19545a1be72dbb
-            suites: repair availability policy backup soak
+            suites: repair availability policy backup ensemble soak
           # The last release without subtree ACLs.
           - release: 0.1.2
             commit: 4c5ed80190a90863bc482fcf1800bae638a28bde
