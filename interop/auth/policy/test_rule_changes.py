@@ -15,7 +15,7 @@ from harness.hosts.deployment import CONFIG
 from harness.server import ZOOID
 
 from .test_policy import APP, released, restart
-from .test_tenants import NO_AUTH, connect, may_read, refusal, rules
+from .test_tenants import NO_AUTH, connect, may_read, refusal, release_has_subtree_acls, rules
 
 pytestmark = pytest.mark.namespaces
 
@@ -213,6 +213,9 @@ def test_the_clients_of_an_earlier_release_are_unknown(deploy):
         host.stop()
         host.start([released(), "serve", "--config", CONFIG])
         d.wait_ready()
+    if not release_has_subtree_acls():
+        assert "nothing was changed" in refusal(d, "subtree-acl", "apply", "-", input="/b sasl:app:cdrwa")
+        return
     assert acl(d, "set", "/a", "sasl:app:cdrwa").stderr.count("the effect is unknown") == 3
     assert "0.1.4" in refusal(d, "subtree-acl", "apply", "-", input="/b sasl:app:cdrwa")
     restart(d, d.followers()[0])
