@@ -117,8 +117,8 @@ def test_a_rule_that_matches_nothing_gets_a_warning(deploy):
         assert warning in acl(d, "set", path, entry, "--dry-run").stderr
     assert acl(d, "set", "/kafka", "x509:CN=a,O=Example:r,sasl:app:r").stderr == ""
     assert "no rule is left for /kafka" in acl(d, "remove", "/kafka", "--dry-run").stderr
-    acl(d, "set", "/", "world:anyone:r", "--force")
-    assert "/kafka falls under the rule at / (world:anyone:r)" in acl(d, "remove", "/kafka").stderr
+    acl(d, "set", "/kafka/secret", "sasl:app:r")
+    assert "/kafka/secret falls under the rule at /kafka (" in acl(d, "remove", "/kafka/secret").stderr
 
 
 def test_check_agrees_with_the_server_and_denials_has_every_member(deploy):
