@@ -176,6 +176,7 @@ def test_check_agrees_with_the_server_and_denials_has_every_member(deploy):
     assert "skipped server.1" in acl(d, "denials").stderr
 
 
+@pytest.mark.full
 def test_a_file_is_applied_in_one_transaction_or_not_at_all(deploy):
     d = deploy(members=1)
     file = "/a digest:bob:lK75jTNcA+U9vtVEw5vB51mj/w4=:r\n/b sasl:later:cdrwa,x509:CN=later:r\n\"/c d\" world:anyone:r trial\n"

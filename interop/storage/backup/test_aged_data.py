@@ -60,6 +60,7 @@ def test_backup_across_the_wrap(wrapped, folder):
     same(aged.next_item(server.client(), "/app/queue"), aged.NEXT_ITEM + aged.ROUNDS, "the next number of the restored queue")
 
 
+@pytest.mark.full
 def test_history_across_the_wrap(wrapped):
     server, _, rounds = wrapped
     files = ("--data-dir", server.data)

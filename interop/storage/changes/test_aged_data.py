@@ -3,6 +3,8 @@
 import json
 import os
 
+import pytest
+
 from harness import aged
 from harness.expect import eventually, require, same
 from harness.server import Server
@@ -10,6 +12,7 @@ from harness.server import Server
 from .follower import SUPER, Follower, changes, read_from
 
 
+@pytest.mark.full
 def test_stream_across_the_wrap(folder):
     server = Server(folder, "z", {"DigestAuthenticationProvider.superDigest": SUPER}, admin=True)
     aged.write_aged(server.data)
