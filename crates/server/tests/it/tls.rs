@@ -428,12 +428,16 @@ async fn the_watches_of_an_address_are_bounded_over_all_its_ports() {
     let two = two.unwrap();
     one.exists_watch("/a").await.unwrap();
     let _b = two.exists_watch("/b").await.unwrap();
-    let refused = two.exists_watch("/c").await.map(drop).unwrap_err();
-    assert_eq!(refused.code(), Some(ErrorCode::QuotaExceeded));
-    let why = server
-        .log
-        .wait_for("a watch was refused: the client watches too many paths")
-        .await;
+    // Just after the handshake, the log thread may still poll the connection, and only this thread's lines are captured.
+    let (line, start) = (
+        "a watch was refused: the client watches too many paths",
+        tokio::time::Instant::now(),
+    );
+    while !server.log.text().contains(line) && start.elapsed() < DEADLINE {
+        let refused = two.exists_watch("/c").await.map(drop).unwrap_err();
+        assert_eq!(refused.code(), Some(ErrorCode::QuotaExceeded));
+    }
+    let why = server.log.wait_for(line).await;
     assert_says(&why, &["limit=2", "watches.address"]);
     one.close().await;
     two.close().await;
