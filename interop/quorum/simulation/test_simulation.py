@@ -38,3 +38,7 @@ def test_random_storage_faults(pytestconfig, sampled):
 
 def test_an_uninitialised_member_leads_after_an_interrupted_synchronisation():
     simulate("storage", "--hours", 1, "--seed", 880443)
+
+
+def test_no_loss_is_reported_while_an_empty_member_has_not_heard_from_the_one_with_data():
+    simulate("storage", "--hours", 1, "--seed", 96424)

@@ -124,6 +124,10 @@ impl VotingEvidence<'_> {
             if related().any(|it| it.is_serving && it.position.epoch == zxid::epoch(committed)) {
                 return Eligibility::Waiting(absent);
             }
+            // An empty member of a later epoch gives way once it hears from the voter that has the commit.
+            if best.is_empty() && related().any(|it| !it.is_empty() && !it.lacks(committed)) {
+                return Eligibility::Waiting(absent);
+            }
             return Eligibility::KnownLoss {
                 available: best.position.zxid,
                 committed,
