@@ -4,6 +4,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 use zooid_config::{ClientAddress, Config, Member};
 
+use crate::net::listen::normalise_host;
+
 /// A port's new address, or `None` to close it, and a sender to drop when that is done.
 pub(super) type PortMove = (Option<ClientAddress>, oneshot::Sender<()>);
 
@@ -69,12 +71,36 @@ impl ClientPort {
     }
 
     async fn follow(&mut self, listed: Option<ClientAddress>) {
-        if listed != self.address && (listed.is_some() || !self.is_static) {
+        let endpoint = |it: &ClientAddress| (normalise_host(&it.host), it.port);
+        let has_changed = listed.as_ref().map(endpoint) != self.address.as_ref().map(endpoint);
+        if has_changed && (listed.is_some() || !self.is_static) {
             self.address.clone_from(&listed);
             let (done, is_done) = oneshot::channel();
             // The send fails only when the server is shutting down.
             let _ = self.moves.send((listed, done));
             let _ = is_done.await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc::unbounded_channel;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_another_address_moves_the_port() {
+        for (host, is_moved) in [("0:0:0:0:0:0:0:1", false), ("::2", true)] {
+            let (moves, mut received) = unbounded_channel();
+            let mut port = ClientPort::new(Some("::1"), Some(2181), None, moves);
+            let listed = ClientAddress {
+                host: host.into(),
+                port: 2181,
+            };
+            let follow = async move { port.follow(Some(listed)).await };
+            let ((), has_moved) = tokio::join!(follow, async { received.recv().await.is_some() });
+            assert_eq!(has_moved, is_moved, "{host}");
         }
     }
 }

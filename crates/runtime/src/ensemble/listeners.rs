@@ -4,7 +4,7 @@ use super::loopback;
 use super::peer_network::PeerNetwork;
 #[doc(hidden)]
 pub use crate::compat::ensemble_members::*;
-use crate::net::listen::{BoundPort, RejectingListener, listen};
+use crate::net::listen::{BoundPort, RejectingListener, listen, normalise_host};
 use crate::state::error::StartError;
 use crate::tasks::inbox::{ListenAddress, MemberInput};
 use std::collections::BTreeMap;
@@ -228,7 +228,7 @@ fn listen_addresses(
     let own = membership.members.get(&settings.sid);
     let mut places = Vec::new();
     for address in own.map_or(&[][..], |own| &own.addresses) {
-        let host = (!settings.listen_on_all).then(|| address.host.clone());
+        let host = (!settings.listen_on_all).then(|| normalise_host(&address.host));
         // Java binds the quorum port only to lead, so members on one host may have the same one.
         let others = membership
             .members
@@ -415,6 +415,18 @@ mod tests {
             let (mut ports, mut inputs) = ports(&format!("{lines}\nelectionPortBindRetry=1"));
             assert_eq!(given_up(&mut ports, &mut inputs).await, Some(14), "{lines}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_respelled_address_keeps_its_listeners() {
+        let [q, e] = free_ports();
+        let (mut ports, _inputs) = ports(&format!("server.1=[::1]:{q}:{e}"));
+        let tasks =
+            |ports: &MemberListeners| Vec::from_iter(ports.open.values().map(AbortHandle::id));
+        let before = tasks(&ports);
+        let respelled = format!("server.1=[0:0:0:0:0:0:0:1]:{q}:{e}");
+        ports.follow(&Membership::parse(&respelled, false).unwrap());
+        assert_eq!(tasks(&ports), before);
     }
 
     #[tokio::test]

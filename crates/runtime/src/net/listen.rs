@@ -15,10 +15,20 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use zooid_proto::address::{is_wildcard, resolvable};
+use zooid_proto::address::{ip, is_wildcard, resolvable, zone};
 
 /// The default listen backlog.
 const DEFAULT_BACKLOG: i32 = 1024;
+
+/// Returns one spelling for all forms of an IP literal. A membership change rewrites IPv6 addresses in Java's
+/// form, which must not move a listener.
+pub(crate) fn normalise_host(host: &str) -> String {
+    match (ip(host), zone(host)) {
+        (Some(ip), Some(zone)) => format!("{ip}%{zone}"),
+        (Some(ip), None) => ip.to_canonical().to_string(),
+        (None, _) => host.to_owned(),
+    }
+}
 
 /// A reserved port. As in Java, incoming connections wait in the backlog.
 ///
