@@ -6,6 +6,7 @@ mod crash_points;
 mod detecting_seeds;
 mod ensemble;
 mod failover;
+mod known_failures;
 #[cfg(feature = "mutations")]
 mod model;
 mod mutations;

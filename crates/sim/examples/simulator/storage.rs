@@ -5,11 +5,7 @@
 //! `--run SEED` prints the last `--tail` lines of one run's event log. With `--protections off`,
 //! the members behave like a release without self-repair.
 //!
-//! These seeds fail, and are contrived:
-//!
-//! - 96424: empty servers found an ensemble and go through three epochs before the standalone server joins. One then
-//!   reports lost writes, and waits for an operator.
-//! - 96760: a foreign volume meets a leader that was reset and has run 0.1.0, and is taken for a lagging one.
+//! A series of random episodes also replays the [`KNOWN_FAILURES`].
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -17,6 +13,7 @@ use std::process::ExitCode;
 use zooid_sim::ensemble::storage::{RUN_MINUTES, StorageRun, StorageScenario, StorageStats};
 use zooid_sim::ensemble::world::SimulationStats;
 
+use crate::known_failures::KNOWN_FAILURES;
 use crate::parallel::on_all_processors;
 
 pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
@@ -60,8 +57,13 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
     if let Some(seed) = single {
         return replay(&setup(scenarios[0], seed), tail);
     }
+    let known = match scenarios[..] {
+        [None] if is_protected => KNOWN_FAILURES,
+        _ => &[],
+    };
     let with_seeds = |one| (first..first + seeds).map(move |seed| (one, seed));
-    let runs: Vec<_> = scenarios.into_iter().flat_map(with_seeds).collect();
+    let mut runs: Vec<_> = scenarios.into_iter().flat_map(with_seeds).collect();
+    runs.retain(|&(_, seed)| known.iter().all(|it| it.seed != seed));
     let results = on_all_processors(&runs, |&(scenario, seed)| {
         let (outcome, endings) = setup(scenario, seed).run(false);
         if let Some(why) = &outcome.failure {
@@ -91,6 +93,10 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
     }
     let failed: usize = failures.values().sum();
     let passed = runs.len() - failed;
+    let confirmed = on_all_processors(known, |it| {
+        it.confirm(setup(None, it.seed).run(false).0.failure.as_deref())
+    });
+    let failed = failed + confirmed.iter().filter(|it| !**it).count();
     #[cfg(feature = "internal")]
     let failed = failed + usize::from(is_protected && only.is_empty() && exceeds_limits(&endings));
     println!("{passed} passed, {failed} failed");

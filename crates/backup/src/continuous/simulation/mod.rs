@@ -2,10 +2,6 @@
 //!
 //! `HOURS=1000 SEED=1 cargo test -p zooid-backup --lib simulation::seeds` runs further seeds, and `TRACE=1` also prints
 //! each stored object of a failing one.
-//!
-//! The seeds 4335 and 7583 fail, and are contrived. A clone uploads its own transactions while the original's writer is
-//! within a round, and members are wiped. That writer's next checkpoint then hides the clone's, so the timeline keeps both
-//! segments. The manual states this limit under "Timelines and clones".
 
 mod checks;
 mod faults;
@@ -29,6 +25,14 @@ use scenario::Scenario;
 use world::{INTERVAL_MS, World};
 
 const HOUR_MS: i64 = 3_600_000;
+
+/// The contrived seeds, each with a part of its violation. A clone uploads its own transactions while the original's
+/// writer is within a round, and members are wiped. That writer's next checkpoint then hides the clone's, so the timeline
+/// keeps both segments. `docs/reference/backup.md` states this limit under "Timelines and clones".
+const KNOWN_FAILURES: [(u64, &str); 2] = [
+    (4335, "the original continues a timeline with the clone's"),
+    (7583, "the original continues a timeline with the clone's"),
+];
 
 /// The world, and the time at which the running task continues.
 struct Simulation {
@@ -153,12 +157,25 @@ fn seeds() {
     let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let (first, hours) = (number("SEED", 0), number("HOURS", 20));
     let (mut seed, mut simulated_ms, mut violations) = (first, 0, Vec::new());
+    for (known, symptom) in KNOWN_FAILURES {
+        match run(known) {
+            Ok(_) => violations.push(format!(
+                "seed {known} passes: remove it from KNOWN_FAILURES"
+            )),
+            Err(violation) if violation.lines().next().unwrap().contains(symptom) => {
+                println!("seed {known} fails as listed");
+            }
+            Err(violation) => violations.push(violation),
+        }
+    }
     while simulated_ms < hours as i64 * HOUR_MS {
-        simulated_ms += run(seed).unwrap_or_else(|violation| {
-            println!("{}", violation.lines().next().unwrap());
-            violations.push(violation);
-            HOUR_MS
-        });
+        if KNOWN_FAILURES.iter().all(|(known, _)| *known != seed) {
+            simulated_ms += run(seed).unwrap_or_else(|violation| {
+                println!("{}", violation.lines().next().unwrap());
+                violations.push(violation);
+                HOUR_MS
+            });
+        }
         seed += 1;
     }
     println!(
