@@ -63,9 +63,10 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
     #[cfg(not(feature = "mutations"))]
     let detected: [bool; 0] = [];
     missed += detected.iter().filter(|is_detected| !**is_detected).count();
-    let passed = (watched.len() + detected.len() + SCENARIOS.len()).saturating_sub(missed);
+    let scenarios = if only.is_empty() { SCENARIOS.len() } else { 0 };
+    let passed = (watched.len() + detected.len() + scenarios).saturating_sub(missed);
     println!("{passed} passed, {missed} failed");
-    ExitCode::from(u8::from(missed > 0))
+    ExitCode::from(u8::from(missed > 0 || passed == 0))
 }
 
 /// Each safeguard, with the number or the name of a scenario that must detect its absence.
