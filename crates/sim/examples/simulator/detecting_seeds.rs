@@ -3,6 +3,7 @@
 /// The seed that detects the absence of a safeguard, where the search for it is long. If a change makes an entry stale,
 /// the search still runs, and prints the new seed.
 const KNOWN: &[(&str, u64)] = &[
+    ("BoundaryDigestsCompared", 10),
     ("BrokenStateDropped", 8),
     ("ClosingClientNeedsLease", 43),
     ("CommitAwaited", 9),
@@ -10,6 +11,7 @@ const KNOWN: &[(&str, u64)] = &[
     ("DamagedEpochLowered", 117),
     ("EpochAboveAll", 5),
     ("EpochGapsDetected", 44),
+    ("LeaderYieldsToPromise", 224),
     ("LeaseTimeoutCloses", 20),
     ("MostCompleteWins", 60),
     ("NoSecondPromise", 67),

@@ -39,11 +39,25 @@ const MUTATIONS: &[(&[RepairSafeguard], &str)] = &[
     (&[FilesRewritten], "LiveLoss/Healthy"),
 ];
 
+/// For each invariant with an exemption, a rule and a scenario whose failure must be this violation of that invariant.
+/// An exemption that has grown too wide would hide it.
+#[rustfmt::skip]
+const EXEMPTION_BOUNDS: &[(&[RepairSafeguard], &str, &str)] = &[
+    (&[BoundaryDigestsCompared], "ReleasePeriod/Healthy", "H2: the feed reported a gap"),
+    (&[ReportsKeepRoles], "ForeignVolume/Healthy", "R5: the repair"),
+    // While a diverged leader serves, R7 is suspended, and R3 applies.
+    (&[DivergedMemberRecovers], "DivergedLeader/Healthy", "R3: server"),
+    (&[IntactVoterUnrestricted], "DivergedLeader/Healthy", "R7: all voters are up"),
+    // The operator resets an observer with a corrupt promise, but no voter.
+    (&[LeaderYieldsToPromise], "FlippedBit/Healthy", "R5: the ensemble did not repair itself"),
+];
+
 /// Tests the rules whose name contains `only`. Returns for each whether its absence was detected.
 pub(crate) fn detect(only: &str, seeds: u64) -> Vec<bool> {
-    let mut mutations = MUTATIONS.to_vec();
-    mutations.retain(|(rules, _)| format!("repair {rules:?}").contains(only));
-    on_all_processors(&mutations, |(rules, name)| {
+    let mut mutations = Vec::from_iter(MUTATIONS.iter().map(|&(rules, name)| (rules, name, "")));
+    mutations.extend(EXEMPTION_BOUNDS);
+    mutations.retain(|(rules, ..)| format!("repair {rules:?}").contains(only));
+    on_all_processors(&mutations, |(rules, name, violation)| {
         let scenario = StorageScenario::all()
             .into_iter()
             .find(|one| one.to_string() == *name)
@@ -51,7 +65,7 @@ pub(crate) fn detect(only: &str, seeds: u64) -> Vec<bool> {
         let rule = format!("{:?}", rules[0]);
         let found = search_order(&rule, seeds).find_map(|seed| {
             let run = scenario.setup(seed);
-            let why = run_without(&run, rules)?;
+            let why = run_without(&run, rules).filter(|why| why.contains(violation))?;
             // The failure must be due to the first rule.
             run_without(&run, &rules[1..])
                 .is_none()

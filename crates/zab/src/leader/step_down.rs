@@ -9,6 +9,7 @@ use crate::handler::Stage;
 use crate::handlers::MAX_EPOCHS_AHEAD;
 use crate::io::ConnId;
 use crate::java::JavaQuirk;
+use crate::mutations::RepairSafeguard;
 
 /// A rejected voter reconnects within this many ticks: one tick of election backoff in Zooid, or a
 /// second or two for an election in Java.
@@ -56,6 +57,7 @@ impl Leader {
             || !ahead
             || self.stopping.is_some()
             || core.model.has(JavaQuirk::KeepsEpochDespiteVoterAhead)
+            || !RepairSafeguard::LeaderYieldsToPromise.applies()
         {
             return;
         }

@@ -74,6 +74,14 @@ pub enum RepairSafeguard {
     OwnHostChecked,
     /// A caller with another address does not replace a member's live connection.
     StrangerRefused,
+    /// An unrecorded epoch boundary is a gap only if the digests show one (`node::feed`).
+    BoundaryDigestsCompared,
+    /// Another member's report restarts an election, but ends no role.
+    ReportsKeepRoles,
+    /// An intact voter does not wait for a recovering one.
+    IntactVoterUnrestricted,
+    /// A leader steps down for a voter that has accepted a later epoch.
+    LeaderYieldsToPromise,
 }
 
 #[cfg(feature = "mutations")]

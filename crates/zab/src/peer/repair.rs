@@ -350,7 +350,8 @@ impl Peer {
             || changed.copied().any(|sid| config.is_voter(sid))
             || eligibility.abstains() != core.repair.eligibility.abstains();
         (self.core.repair.eligibility, self.data.conflicting) = (eligibility, conflicting);
-        if has_changed && matches!(self.state, State::Looking) {
+        let is_looking = matches!(self.state, State::Looking);
+        if has_changed && (is_looking || !RepairSafeguard::ReportsKeepRoles.applies()) {
             self.restart_election("the other members have reported their data");
         }
     }

@@ -85,6 +85,11 @@ impl VotingEvidence<'_> {
             && related()
                 .all(|it| it.is_recovering() || missing_commit(it) > Some(it.position.zxid));
         if !own.is_recovering() && own.provenance.standalone_after.is_none() && !is_contradicted {
+            if !RepairSafeguard::IntactVoterUnrestricted.applies()
+                && related().any(DataReport::is_recovering)
+            {
+                return Eligibility::Waiting(Vec::new());
+            }
             return Eligibility::Unrestricted;
         }
 

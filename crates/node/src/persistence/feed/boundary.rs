@@ -16,6 +16,7 @@ use zooid_store::snapshot::{SnapshotNode, SnapshotSink};
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_tree::{DIGEST_VERSION, Tree, TreeLoader, TreeOptions, node_digest};
+use zooid_zab::mutations::RepairSafeguard;
 
 /// The most paths and data that a check holds in memory. Beyond it, the check decides nothing.
 const MAX_TRACKED_BYTES: i64 = 64 << 20;
@@ -33,6 +34,9 @@ fn skips_changes(
     previous: i64,
     next: i64,
 ) -> Result<Option<bool>, StoreError> {
+    if !RepairSafeguard::BoundaryDigestsCompared.applies() {
+        return Ok(Some(true));
+    }
     let last = first_success(files, dirs, previous - 1, previous)?;
     let first = first_success(files, dirs, next - 1, i64::MAX)?;
     let (last, Ok(first)) = (LogEntry::decode(&last).ok(), LogEntry::decode(&first)) else {

@@ -10,7 +10,7 @@ use zooid_zab::DataState;
 
 use super::condition::{Condition, Damage};
 use super::membership::MIN_EPISODE_VOTERS;
-use super::repair::Succession;
+use super::repair::{MAX_EPOCHS_AHEAD, Succession};
 use super::serving;
 use super::{Event, Simulation};
 use crate::dice::SimRng;
@@ -557,13 +557,19 @@ impl Simulation {
         self.active().steps.extend(steps);
     }
 
-    /// Whether the serving leader has a diverged tree, or a voter has promised a later epoch.
+    /// Whether the serving leader has a diverged tree, or a voter has promised a later epoch. R7 then times the
+    /// election from the end of that leader's term, and R3 and R5 bound the term.
+    ///
+    /// `acceptedEpoch` has no checksum. A value that a flipped bit or a separate restore has raised is
+    /// therefore the same state as a promise made in failed elections, which requires a new epoch.
     fn must_leader_step_down(&self) -> bool {
         let diverged = self.episode.as_ref().and_then(|it| it.diverged_epoch);
-        let promises = self.voters().into_iter();
-        let promised = promises.map(|s| self.servers[s].disk.said.accepted).max();
+        let has_later_promise = |epoch: i64| {
+            let later = epoch + 1..=epoch + MAX_EPOCHS_AHEAD;
+            (self.voters().into_iter()).any(|s| later.contains(&self.servers[s].disk.said.accepted))
+        };
         let mut epochs = self.servers.iter().filter_map(super::Server::leads_in);
-        epochs.any(|epoch| Some(epoch) == diverged || Some(epoch) < promised)
+        epochs.any(|epoch| Some(epoch) == diverged || has_later_promise(epoch))
     }
 
     /// R7: whether the ensemble has had the time to elect a leader.
@@ -573,7 +579,8 @@ impl Simulation {
             && !self.servers.iter().any(super::Server::leads)
     }
 
-    /// No leader steps down for an observer, so this one cannot join.
+    /// A corrupt `acceptedEpoch` is the same state as a promise to a candidate that never led, so the observer must
+    /// refuse the current epoch. No leader steps down for an observer, and only a reset lets it join.
     fn is_observer_with_corrupt_promise(&self, s: usize) -> bool {
         let server = &self.servers[s];
         server.condition.has_corrupt_promise

@@ -31,7 +31,7 @@ use crate::ensemble::history::{EMPTY, HistoryId};
 use crate::ensemble::volume::FileContent;
 
 /// No leader steps down for a learner whose accepted epoch is further ahead.
-const MAX_EPOCHS_AHEAD: i64 = 1000;
+pub(super) const MAX_EPOCHS_AHEAD: i64 = 1000;
 
 /// The reason why the next leader need not continue the served history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -219,8 +219,9 @@ impl Simulation {
                 s + 1
             ));
         } else if !is_detectable && !is_harmless {
-            // The model follows one history at a time, so no process may outlive the old one.
-            // These restarts are not the repair's doing.
+            // A member that has forgotten a write has the same disk as one that never had it, so any history
+            // may follow. The model follows one at a time, and no process may outlive the old one. To R5, the
+            // disconnects and the election after these restarts would look like effects of a repair.
             self.active().quiet_since = None;
             for other in (0..self.servers.len()).filter(|other| *other != s) {
                 self.crash(other, false);
