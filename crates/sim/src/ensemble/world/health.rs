@@ -256,8 +256,10 @@ impl Simulation {
             // Apache ZooKeeper does not report that a leader's own disk hangs.
             let is_reported = !(self.plan.kind(s).is_java() && self.servers[s].leads());
             let hung_us = history.hung_since_us(self.now_us).filter(|_| is_reported);
+            let mut others = 0..self.servers.len();
+            let halted_us = (history.halted_us).filter(|_| others.all(|to| self.is_silent(s, to)));
             s != stopped
-                && ![history.halted_us, hung_us]
+                && ![halted_us, hung_us]
                     .into_iter()
                     .flatten()
                     .any(|at| self.is_old(at))
@@ -284,6 +286,13 @@ impl Simulation {
                 is_usable(id as usize - 1) && !is_cut(leader, id as usize - 1)
             })
         })
+    }
+
+    /// Whether `to` has had the time to miss the messages of `from`. A message that a network fault or a frozen
+    /// receiver has held back looks like one from a running server, so a halt can show only after the last has arrived.
+    fn is_silent(&self, from: usize, to: usize) -> bool {
+        // `is_old` already allows for an ordinary delivery.
+        self.is_old((self.net.delivered_us(from, to)).saturating_sub(self.plan.latency_us.1))
     }
 
     fn sends_heartbeats(&self, s: usize) -> bool {

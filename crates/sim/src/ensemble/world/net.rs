@@ -67,6 +67,8 @@ pub(super) struct Net {
     blocked: Vec<Vec<u32>>,
     /// When each of those directions was last blocked, µs.
     blocked_us: Vec<Vec<u64>>,
+    /// When each direction last delivered bytes to a process, µs.
+    delivered_us: Vec<Vec<u64>>,
     /// `slow[from][to]`: the number of active faults that delay this direction.
     slow: Vec<Vec<u32>>,
 }
@@ -87,6 +89,7 @@ impl Net {
             dialed: BTreeMap::new(),
             blocked: vec![vec![0; servers]; servers],
             blocked_us: vec![vec![0; servers]; servers],
+            delivered_us: vec![vec![0; servers]; servers],
             slow: vec![vec![0; servers]; servers],
         }
     }
@@ -98,6 +101,11 @@ impl Net {
     /// Since when a direction has been blocked, µs.
     pub(super) fn blocked_since(&self, from: usize, to: usize) -> Option<u64> {
         (!self.open(from, to)).then(|| self.blocked_us[from][to])
+    }
+
+    /// When a process on `to` last read bytes from `from`, µs.
+    pub(super) fn delivered_us(&self, from: usize, to: usize) -> u64 {
+        self.delivered_us[from][to]
     }
 
     pub(super) fn link(&mut self, link: LinkId) -> Option<&mut Link> {
@@ -440,6 +448,7 @@ impl Simulation {
             self.at(at, Event::Link(id, side));
         }
         if !bytes.is_empty() {
+            self.net.delivered_us[from][to] = now;
             // The learner is the dialing side, so these bytes come from its leader.
             if learns {
                 let learner = self.servers[to].process.as_mut();
