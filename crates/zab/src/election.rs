@@ -281,19 +281,17 @@ impl Elections {
     }
 
     /// Maintains the connections that votes need. Voters always stay connected to each other. A
-    /// non-voter connects to all voters while it is looking or needs their digests, and otherwise only
-    /// to those that may send heartbeats. That includes one that was down when it last looked.
+    /// non-voter connects to all voters while it is looking, needs their digests or exchanges heartbeats.
+    /// That includes a voter that sent none, because it may return upgraded.
     pub(crate) fn update_connections(&mut self, now: u64, out: &mut Outbox) {
         let looking = self.fle.is_looking();
         let needs_digests = (self.reports.own()).is_some_and(|own| own.digests.has_mismatch())
             && RepairSafeguard::ObserverReconnects.applies();
-        let wants_all = looking || needs_digests || self.fle.is_voter();
-        let voters = self.fle.electorate().union(&self.fellow_voters).copied();
-        let wanted: BTreeSet<Sid> = voters
-            .filter(|&sid| {
-                wants_all || self.sends_heartbeats && !self.detector.lacks_heartbeats(sid)
-            })
-            .collect();
+        let wanted = match looking || needs_digests || self.sends_heartbeats || self.fle.is_voter()
+        {
+            true => self.fle.electorate() | &self.fellow_voters,
+            false => BTreeSet::new(),
+        };
         self.links.maintain(wanted, looking, now, out);
     }
 

@@ -42,3 +42,7 @@ def test_an_uninitialised_member_leads_after_an_interrupted_synchronisation():
 
 def test_no_loss_is_reported_while_an_empty_member_has_not_heard_from_the_one_with_data():
     simulate("storage", "--hours", 1, "--seed", 96424)
+
+
+def test_an_observer_hears_the_voters_that_were_upgraded_after_it():
+    simulate("storage", "--only", "JavaPeriod/AllVoters", "--seeds", 1, "--seed", 19)
