@@ -93,6 +93,10 @@ impl EpochBoundary<'_> {
                 Ok(false) => {}
                 // It may have replaced a part of the log, which only the digests can now rule out.
                 Err(StoreError::CorruptSnapshot { .. }) => needs_proof = true,
+                // A purge has removed it since the reader listed the directory.
+                Err(StoreError::Io { source, .. }) if source.kind() == NotFound => {
+                    needs_proof = true
+                }
                 Ok(true) | Err(_) => return Ok(false),
             }
         }

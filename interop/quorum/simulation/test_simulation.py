@@ -46,3 +46,7 @@ def test_no_loss_is_reported_while_an_empty_member_has_not_heard_from_the_one_wi
 
 def test_an_observer_hears_the_voters_that_were_upgraded_after_it():
     simulate("storage", "--only", "JavaPeriod/AllVoters", "--seeds", 1, "--seed", 19)
+
+
+def test_a_snapshot_that_is_purged_during_a_read_causes_no_gap():
+    simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 31176)
