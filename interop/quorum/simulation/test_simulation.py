@@ -50,3 +50,7 @@ def test_an_observer_hears_the_voters_that_were_upgraded_after_it():
 
 def test_a_snapshot_that_is_purged_during_a_read_causes_no_gap():
     simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 31176)
+
+
+def test_a_java_learner_retries_until_its_java_leader_listens():
+    simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 41326)

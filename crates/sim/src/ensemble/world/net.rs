@@ -4,7 +4,7 @@
 use crate::ensemble::world::LinkId;
 use std::collections::{BTreeMap, VecDeque};
 
-use zooid_zab::{ConnId, Input, Port};
+use zooid_zab::{ConnId, Input, Port, Role};
 
 use super::tls::TlsEndpoint;
 use super::{Event, Simulation};
@@ -209,11 +209,15 @@ impl Simulation {
             self.count_coverage("a dial without an answer");
             return;
         }
+        // Java binds its quorum port only to lead. Its learners retry a refused connection, but no closed one.
+        let is_bound = link.port != Port::Quorum
+            || !self.plan.kind(to).is_java()
+            || matches!(self.servers[to].role(), Some(Role::Leading { .. }));
         if link.port == Port::ObserverMaster {
             self.count_coverage("an observer goes to a follower");
         }
         let delay = self.delay_us(to, from, hash(key, 8, 8));
-        let Some(process) = self.servers[to].process.as_mut() else {
+        let Some(process) = self.servers[to].process.as_mut().filter(|_| is_bound) else {
             self.count_coverage("a refused dial");
             self.after(delay, Event::DialEnds(id));
             return;
