@@ -54,3 +54,7 @@ def test_a_snapshot_that_is_purged_during_a_read_causes_no_gap():
 
 def test_a_java_learner_retries_until_its_java_leader_listens():
     simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 41326)
+
+
+def test_a_new_member_may_crash_before_it_records_its_first_synchronisation():
+    simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 40531)

@@ -285,7 +285,8 @@ impl Simulation {
 
     fn serves(&mut self, s: usize, role: Role) -> Result<(), String> {
         self.process(s).deposed = false;
-        self.servers[s].awaits_first_sync = false;
+        // With self-repair, the recovery ends when its record is stored, and a crash can precede that.
+        self.servers[s].awaits_first_sync &= self.has_self_repair(s);
         self.check_same_history(s)?;
         if let Role::Leading { epoch, .. } = role {
             // A sole voter sends no NEWLEADER.

@@ -108,6 +108,8 @@ impl Simulation {
             self.log_event(|| format!("data {}: {status:x?}", s + 1));
             self.schedule_record(s);
         }
+        let server = &mut self.servers[s];
+        server.awaits_first_sync &= !server.role().is_some_and(serving);
         let server = &self.servers[s];
         let fault = self.episode.as_ref().map(|active| active.episode.fault);
         let is_justified = match state {

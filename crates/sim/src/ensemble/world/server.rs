@@ -67,7 +67,7 @@ pub(super) struct Server {
     pub(super) crash_trigger: Option<CrashTrigger>,
     /// Whether an episode has installed software without self-repair.
     pub(super) is_downgraded: bool,
-    /// Whether it has not served since its disk was last empty.
+    /// Whether it has not completed a step as a serving member since its disk was last empty.
     pub(super) awaits_first_sync: bool,
     /// If its last process stopped cleanly, the history that it had served.
     pub(super) stopped_with: Option<HistoryId>,
