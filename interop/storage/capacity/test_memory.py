@@ -53,6 +53,15 @@ def require_only_growth_refused(server):
     client.close()
 
 
+def is_overwritten(client, path):
+    try:
+        client.set(path, client.get(path))
+    except wire.Refused as refusal:
+        assert refusal.code == QUOTA_EXCEEDED
+        return False
+    return True
+
+
 def test_alarm_outlasts_the_leader_and_deletes_clear_it(folder):
     with Ensemble("zzz", folder, SMALL) as ensemble:
         leader, follower = ensemble.leader(), ensemble.followers()[0]
@@ -136,6 +145,9 @@ def test_default_limit_keeps_an_ensemble_within_its_memory(folder, sync):
         for _ in range(400):
             client.call(wire.MULTI, wire.multi([(wire.SET, wire.set_data("/leak/0", bytes(1000)))] * 200))
         assert sync in ensemble.rejoin(lagging)
+        # Until it has released the buffers of that transfer, the member may refuse overwrites too.
+        returned = lagging.client()
+        eventually(lambda: is_overwritten(returned, "/leak/0"), "an overwrite succeeds")
         for member in ensemble.members:
             require_only_growth_refused(member)
             require_peak_below_cap(member)
