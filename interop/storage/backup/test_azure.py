@@ -108,15 +108,21 @@ def test_backup_in_azure_storage(cloud, trees, seed, folder):
     for number in range(MANY):
         client.call(wire.CREATE, wire.create(f"/large-{number}", os.urandom(LARGE)))
     client.close()
-    with Load(lambda: [server.port], seed, writers=2) as load:
-        eventually(lambda: load.count() >= 2000, "writes go on")
-    now = server.zxid()
 
-    def archived() -> bool:
+    def is_archived(zxid: int) -> bool:
         told = place.run("backup", "list", "--json", code=None)
         lines = json.loads(told.out)["timelines"] if told.code == 0 else []
-        return any(int(span["to_zxid"], 16) >= now for line in lines for span in line["restorable"])
-    eventually(archived, lambda: f"0x{now:x} is archived: {server.log_tail()}")
+        return any(int(span["to_zxid"], 16) >= zxid for line in lines for span in line["restorable"])
+
+    def await_backup() -> None:
+        now = server.zxid()
+        eventually(lambda: is_archived(now), lambda: f"0x{now:x} is archived: {server.log_tail()}")
+
+    # Otherwise the first snapshot may follow all writes, and leave a single point to restore.
+    await_backup()
+    with Load(lambda: [server.port], seed, writers=2) as load:
+        eventually(lambda: load.count() >= 2000, "writes go on")
+    await_backup()
     server.stop()
     merged = os.path.join(folder, "merged")
     history = oracle.merged([server.data], merged)
