@@ -44,6 +44,10 @@ def test_no_loss_is_reported_while_an_empty_member_has_not_heard_from_the_one_wi
     simulate("storage", "--hours", 1, "--seed", 96424)
 
 
+def test_a_member_may_be_paused_while_the_operator_accepts_a_loss():
+    simulate("storage", "--hours", 1, "--seed", 20010)
+
+
 def test_an_observer_hears_the_voters_that_were_upgraded_after_it():
     simulate("storage", "--only", "JavaPeriod/AllVoters", "--seeds", 1, "--seed", 19)
 

@@ -12,11 +12,13 @@ use crate::ensemble::history::EMPTY;
 impl Simulation {
     /// Whether all voters run, and one reports a known loss.
     pub(super) fn awaits_operator(&self) -> bool {
-        let statuses = self.voters().into_iter().map(|s| self.data_status(s));
+        let statuses = (self.voters().into_iter()).map(|s| Some((s, self.data_status(s)?)));
         let statuses: Option<Vec<_>> = statuses.collect();
         !self.servers.iter().any(super::Server::leads)
-            && statuses.into_iter().flatten().any(|status| {
-                matches!(status.state, DataState::Recovering(_))
+            && statuses.into_iter().flatten().any(|(s, status)| {
+                // A paused process answers no operator, and its status may predate a recovery.
+                self.servers[s].paused == 0
+                    && matches!(status.state, DataState::Recovering(_))
                     && status.lost_after.is_some()
                     && status.waiting_for.is_empty()
             })
