@@ -184,11 +184,11 @@ pub fn is_quorum(members: &Membership, sids: &BTreeSet<Sid>) -> bool {
 #[derive(Debug, Clone)]
 pub(crate) struct QuorumTracker {
     /// Every proposal has a tracker, so the usual one must need no allocation.
-    sets: SmallVec<[(Arc<QuorumVerifier>, AckedServers); 1]>,
+    sets: SmallVec<(Arc<QuorumVerifier>, AckedServers), 1>,
 }
 
 /// Distinct server IDs.
-type AckedServers = SmallVec<[Sid; 5]>;
+type AckedServers = SmallVec<Sid, 5>;
 
 impl QuorumTracker {
     /// Creates an empty tracker for the committed configuration and, if it is newer, the proposed
@@ -198,7 +198,7 @@ impl QuorumTracker {
         seen: Option<&Arc<QuorumVerifier>>,
     ) -> QuorumTracker {
         let newer = seen.filter(|seen| seen.version() > committed.version());
-        let mut sets = SmallVec::from_buf([(committed.clone(), AckedServers::new())]);
+        let mut sets = SmallVec::from([(committed.clone(), AckedServers::new())]);
         if let Some(newer) = newer {
             sets.push((newer.clone(), AckedServers::new()));
         }

@@ -3,13 +3,12 @@
 use std::ffi::OsStr;
 use std::io;
 use std::sync::{Arc, OnceLock};
-use std::time::SystemTime;
 
 use fuser::{
-    AccessFlags, BsdFileFlags, Errno, FileHandle, FopenFlags, Generation, INodeNo, InitFlags,
-    KernelConfig, LockOwner, Notifier, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, ReplyXattr, Request,
-    TimeOrNow, WriteFlags,
+    AccessFlags, Errno, FileHandle, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
+    LockOwner, Mode, Notifier, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, ReplyXattr, Request,
+    SecurityContext, SetAttr, WriteFlags,
 };
 use parking_lot::Mutex;
 
@@ -101,6 +100,8 @@ impl FuseHandler {
 
 impl fuser::Filesystem for FuseHandler {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        // The parts of a large write must arrive in order, and none after a part that failed.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         if !self.writable {
             // Shared mappings need Linux 6.6. Writes through them would bypass the save.
             let _ = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
@@ -137,23 +138,13 @@ impl fuser::Filesystem for FuseHandler {
         &self,
         request: &Request,
         inode: INodeNo,
-        _mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         handle: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
         _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let mut filesystem = self.filesystem.lock();
-        let resized = match (size, handle) {
+        let resized = match (changes.size, handle) {
             (Some(size), Some(handle)) => filesystem
                 .check_writer(handle, request.pid())
                 .and_then(|()| filesystem.resize(handle, size)),
@@ -176,9 +167,10 @@ impl fuser::Filesystem for FuseHandler {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        _mode: u32,
-        _umask: u32,
+        _mode: Mode,
+        _umask: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         reply_entry(reply, self.filesystem.lock().make_directory(parent, name));
@@ -217,17 +209,18 @@ impl fuser::Filesystem for FuseHandler {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
-        flags: i32,
+        mode: Mode,
+        _umask: Mode,
+        flags: OpenFlags,
         _kill_suid_gid: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let created = Process::writer(request.pid()).and_then(|process| {
             self.filesystem
                 .lock()
-                .create(parent, name, flags, mode, process)
+                .create(parent, name, flags.0, mode.bits().into(), process)
         });
         match created {
             Ok((new, handle)) => reply.created(&new.ttl, &new.attr, GENERATION, handle, OPEN_FLAGS),
