@@ -67,7 +67,7 @@ mod tests {
         let args = ManPagesArgs {
             dir: dir.path().to_owned(),
         };
-        man(&args, crate::command()).unwrap();
+        assert_eq!(man(&args, crate::command()).unwrap(), ExitCode::SUCCESS);
         for command in crate::command().get_subcommands() {
             let page = dir.path().join(format!("zooid-{}.1", command.get_name()));
             assert_eq!(page.is_file(), !command.is_hide_set(), "{}", page.display());

@@ -45,7 +45,7 @@ impl RateLimiter {
             false => second << 32 | 1,
         };
         let order = Ordering::Relaxed;
-        let before = self.counters[which].fetch_update(order, order, |now| Some(count(now)));
+        let before = self.counters[which].try_update(order, order, |now| Some(count(now)));
         let before = before.unwrap_or_else(|now| now);
         count(before) & u64::from(u32::MAX) <= self.limit.into()
     }

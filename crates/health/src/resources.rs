@@ -191,7 +191,7 @@ fn memory_uses(report: &ServerReport) -> String {
         .series("memory_used_bytes")
         .filter_map(|(name, mut labels)| {
             let megabytes = metrics.number(name)? / 1_000_000;
-            Some((megabytes, labels.remove("use")?)).filter(|_| megabytes > 0)
+            (megabytes > 0).then_some((megabytes, labels.remove("use")?))
         });
     let mut uses = Vec::from_iter(uses);
     uses.sort_by(|a, b| b.cmp(a));

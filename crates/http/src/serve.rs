@@ -237,7 +237,7 @@ impl PortState {
             AcceptedProtocols::Both(tls) => {
                 let mut first = [0];
                 socket.peek(&mut first).await?;
-                Some(tls).filter(|_| first[0] == TLS_HANDSHAKE)
+                (first[0] == TLS_HANDSHAKE).then_some(tls)
             }
         };
         let filter = tls.map(|tls| tls.accept_from(&[address.ip().to_string()]));

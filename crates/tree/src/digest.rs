@@ -95,11 +95,11 @@ pub(crate) fn is_internal_dir(dir: &str) -> bool {
 fn stat_bytes(stat: &StatPersisted) -> [u8; STAT_LEN] {
     let mut bytes = [0; STAT_LEN];
     let longs = [stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.mtime];
-    for (to, long) in bytes.chunks_exact_mut(8).zip(longs) {
+    for (to, long) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(longs) {
         to.copy_from_slice(&long.to_be_bytes());
     }
     let ints = [stat.version, stat.cversion, stat.aversion];
-    for (to, int) in bytes[40..52].chunks_exact_mut(4).zip(ints) {
+    for (to, int) in bytes[40..52].as_chunks_mut::<4>().0.iter_mut().zip(ints) {
         to.copy_from_slice(&int.to_be_bytes());
     }
     bytes[52..].copy_from_slice(&stat.ephemeral_owner.to_be_bytes());

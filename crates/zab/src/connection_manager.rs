@@ -701,7 +701,7 @@ impl ConnectionManager {
         let mut addresses = Vec::new();
         // The addresses in a callback request are more current than the configured ones.
         let announced =
-            Some(&remote.announced).filter(|_| remote.wants_callback || configured.is_none());
+            (remote.wants_callback || configured.is_none()).then_some(&remote.announced);
         for address in announced.into_iter().chain(configured).flatten() {
             if !addresses.contains(address) {
                 addresses.push(address.clone());

@@ -138,9 +138,9 @@ pub(crate) fn encode_copy(table: Option<&DeadlineTable>) -> Vec<u8> {
 
 /// Splits `sessions` into at least one part, and marks the last.
 fn parts(sessions: &[Touch]) -> impl Iterator<Item = (&[Touch], bool)> {
-    let full = sessions.chunks_exact(MAX_SESSIONS_PER_PACKET);
-    let last = (full.remainder(), true);
-    full.map(|part| (part, false)).chain([last])
+    let (full, last) = sessions.as_chunks::<MAX_SESSIONS_PER_PACKET>();
+    let full = full.iter().map(|part| (part.as_slice(), false));
+    full.chain([(last, true)])
 }
 
 fn encode(form: i32, version: Version, sessions: &[Touch]) -> Vec<u8> {

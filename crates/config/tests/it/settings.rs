@@ -454,11 +454,7 @@ fn section_4_2_log_and_snapshots() {
         config("snapSizeLimitInKb=9223372036854775807")
             .snapshot
             .size_limit_bytes,
-        {
-            Some(u64::MAX)
-                .filter(|_| true)
-                .map(|_| (i64::MAX as u64).saturating_mul(1024))
-        }
+        Some(u64::MAX)
     );
 }
 

@@ -585,7 +585,7 @@ pub fn password(id: i64) -> [u8; 16] {
     const MASK: i64 = (1 << 48) - 1;
     let mut state = (id ^ SUPER_SECRET ^ MULTIPLIER) & MASK;
     let mut bytes = [0; 16];
-    for chunk in bytes.chunks_exact_mut(4) {
+    for chunk in bytes.as_chunks_mut::<4>().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
         chunk.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
     }

@@ -97,7 +97,7 @@ impl AtomicServingState {
         let keep_mark = |before| Some(before & STOPPING | state.bits());
         let changed = self
             .0
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, keep_mark);
+            .try_update(Ordering::AcqRel, Ordering::Acquire, keep_mark);
         changed.expect("the update closure always returns Some");
     }
 

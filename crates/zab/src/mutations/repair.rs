@@ -100,9 +100,8 @@ impl RepairSafeguard {
     #[inline]
     pub fn applies(self) -> bool {
         #[cfg(feature = "mutations")]
-        if DISABLED.get() & 1 << self as u32 != 0 {
-            return false;
-        }
+        return DISABLED.get() & 1 << self as u32 == 0;
+        #[cfg(not(feature = "mutations"))]
         true
     }
 }

@@ -24,9 +24,8 @@ impl ReportSafeguard {
     #[inline]
     pub(crate) fn applies(self) -> bool {
         #[cfg(feature = "mutations")]
-        if DISABLED.get() == Some(self) {
-            return false;
-        }
+        return DISABLED.get() != Some(self);
+        #[cfg(not(feature = "mutations"))]
         true
     }
 }

@@ -465,5 +465,6 @@ impl Peer {
 pub(super) fn unused_detour(provenance: &Provenance, recent: &[Proposal]) -> Option<i64> {
     let first = provenance.standalone_after? + 1;
     let detour = &recent[recent.iter().position(|txn| txn.zxid == first)?..];
-    Some(header(&detour[0])?.time_ms).filter(|_| !detour.iter().any(changes_nodes))
+    let time_ms = header(&detour[0])?.time_ms;
+    (!detour.iter().any(changes_nodes)).then_some(time_ms)
 }

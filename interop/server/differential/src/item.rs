@@ -270,7 +270,7 @@ pub(crate) fn password(id: i64) -> [u8; 16] {
     const MASK: u64 = (1 << 48) - 1;
     let mut state = ((id as u64 ^ 0xB341_5C00) ^ MULTIPLIER) & MASK;
     let mut out = [0; 16];
-    for word in out.chunks_exact_mut(4) {
+    for word in out.as_chunks_mut::<4>().0 {
         state = (state.wrapping_mul(MULTIPLIER) + 0xB) & MASK;
         word.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
     }

@@ -153,11 +153,7 @@ impl ActiveLimits {
     /// Returns the largest recorded reply of the last few minutes.
     pub(super) fn recent_reply_bytes(&self, now_ms: i64) -> u64 {
         let restart = |start_ms| (now_ms - start_ms >= PEAK_INTERVAL_MS).then_some(now_ms);
-        if (self
-            .interval_start_ms
-            .fetch_update(Relaxed, Relaxed, restart))
-        .is_ok()
-        {
+        if (self.interval_start_ms.try_update(Relaxed, Relaxed, restart)).is_ok() {
             self.previous_reply
                 .store(self.largest_reply.swap(0, Relaxed), Relaxed);
         }

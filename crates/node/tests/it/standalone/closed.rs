@@ -42,7 +42,9 @@ fn code(frame: &Frame) -> ErrorCode {
     match frame {
         Frame::Reply { body, .. } if body.starts_with(&[0xff; 4]) => {
             let errors = body
-                .chunks_exact(PART)
+                .as_chunks::<PART>()
+                .0
+                .iter()
                 .map(|part| part.last_chunk().expect("4 bytes"));
             let mut errors = errors.map(|error| ErrorCode::from_i32(i32::from_be_bytes(*error)));
             let of_others = [Some(Ok), Some(ErrorCode::RuntimeInconsistency)];

@@ -298,7 +298,9 @@ fn no_write_leaves_its_subtree() {
     let parts = ["/apps/ann/1", "/apps/bob/2", "/apps/ann/3"].map(|at| keeper::create(at, 0));
     let (_, body) = fixture.call(ann, &keeper::multi(&parts));
     let codes = body
-        .chunks_exact(13)
+        .as_chunks::<13>()
+        .0
+        .iter()
         .map(|it| i32::from_be_bytes(*it.last_chunk().unwrap()));
     assert_eq!(Vec::from_iter(codes), [0, -102, -2]);
     assert!(

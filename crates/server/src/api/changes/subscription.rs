@@ -91,9 +91,10 @@ impl Subscription {
             .partition_point(|change| change.cursor <= cursor);
         let disclosure = match self.bypasses_acls {
             true => Some(ChangeVisibility::All),
-            false => Some(ChangeVisibility::Node).filter(|_| {
-                page.is_open && now.is_open() && ahead.is_none_or(ReadRestrictions::is_empty)
-            }),
+            false => {
+                (page.is_open && now.is_open() && ahead.is_none_or(ReadRestrictions::is_empty))
+                    .then_some(ChangeVisibility::Node)
+            }
         };
         if let Some(disclosure) = disclosure
             && seen == 0

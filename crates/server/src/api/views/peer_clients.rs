@@ -162,7 +162,7 @@ async fn query_peers(server: &Server) -> PeerClients {
         port: admin.port.to_string(),
         url: admin.command_url.trim_end_matches('/').to_owned(),
     };
-    let http = Some(http).filter(|_| admin.https != AdminHttps::Only);
+    let http = (admin.https != AdminHttps::Only).then_some(http);
     let membership = member::in_force(server);
     let peers = membership
         .members

@@ -369,9 +369,9 @@ impl Simulation {
         if !link.accepted {
             return;
         }
-        for side in 0..2 {
-            if lost {
-                link.pipes[side].segments.clear();
+        if lost {
+            for pipe in &mut link.pipes {
+                pipe.segments.clear();
             }
         }
         for side in 0..2 {

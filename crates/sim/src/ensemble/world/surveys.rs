@@ -72,7 +72,7 @@ impl Simulation {
         if !is_java || own.has_leader() {
             observation.membership = Some(facts.membership.clone());
         }
-        observation.own = Some(own).filter(|_| !is_java);
+        observation.own = (!is_java).then_some(own);
         observation
     }
 }
