@@ -121,10 +121,9 @@ def test_a_call_is_a_coroutine(zooid_server: Server) -> None:
             assert (data, stat.version) == (b"x", 0)
             with pytest.raises(NoNodeError):
                 await asyncio.create_task(client.get("/missing"))
-            if sys.version_info >= (3, 11):
-                async with asyncio.TaskGroup() as group:
-                    count = group.create_task(client.counter("/n").add(2))
-                assert count.result() == 2
+            async with asyncio.TaskGroup() as group:
+                count = group.create_task(client.counter("/n").add(2))
+            assert count.result() == 2
             call = client.queue("/empty").take()
             task = asyncio.create_task(call)
             task.cancel()

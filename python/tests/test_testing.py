@@ -47,8 +47,7 @@ def test_no_client_waits_for_a_server_that_ends(monkeypatch: pytest.MonkeyPatch)
     assert pids == [None]
 
 
-def test_freezing_works_without_waitid(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(os, "waitid", raising=False)
+def test_a_frozen_server_can_be_frozen_again() -> None:
     with Server() as server:
         client = server.client(session_timeout=40)
         client.create("/a", "x")

@@ -2,9 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Sequence
-from typing import Any, Generic, TypeVar, final
-
-from typing_extensions import Self
+from typing import Any, Generic, Self, TypeVar, final
 
 from . import aio
 from ._call import Call

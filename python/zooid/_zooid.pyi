@@ -5,9 +5,7 @@ methods, which are marked `# at once`.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, TypeVar, final
-
-from typing_extensions import ParamSpec, Self, TypeAlias
+from typing import Any, Generic, ParamSpec, Self, TypeAlias, TypeVar, final
 
 from . import client
 from ._awaiting import AsyncBarrier as AsyncBarrier

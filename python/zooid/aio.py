@@ -11,9 +11,8 @@ A call sends its request immediately and returns an awaitable `Call`, so many re
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator, Awaitable, Generator
-from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Callable, Generic, Self, TypeVar, Union
 
 from . import _zooid
 from ._call import Call
@@ -26,11 +25,6 @@ from .settings import AsyncConfig
 
 if TYPE_CHECKING:
     from ._zooid import AsyncEvents, AsyncHold, AsyncHolds
-
-    if sys.version_info >= (3, 11):
-        from typing import Self
-    else:
-        from typing_extensions import Self
 
 __all__ = ["AsyncLock", "Call", "Client", "Events"]
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Callable, Generic, Self, TypeVar, Union
 
 from . import _zooid
 from ._watching import Watching
@@ -17,11 +16,6 @@ from .settings import Config
 
 if TYPE_CHECKING:
     from ._zooid import Hold, Holds
-
-    if sys.version_info >= (3, 11):
-        from typing import Self
-    else:
-        from typing_extensions import Self
 
 T = TypeVar("T")
 

@@ -350,6 +350,6 @@ class _LossWatcher:
         """Stop watching the hold. Return whether its loss cancelled the task."""
         self._lost.remove_done_callback(self._cancel)
         self._lost.cancel()
-        if self._cancelled and sys.version_info >= (3, 11):
+        if self._cancelled:
             self.task.uncancel()
         return self._cancelled

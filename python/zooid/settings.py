@@ -5,7 +5,6 @@ from __future__ import annotations
 import copy
 import dataclasses
 import enum
-import sys
 import threading
 import typing
 from collections.abc import AsyncIterator, Iterator
@@ -19,9 +18,6 @@ if TYPE_CHECKING:
 __all__ = ["AsyncConfig", "Config"]
 
 T = TypeVar("T")
-
-#: `X | Y` has its own type since Python 3.10.
-_UNIONS = (Union, __import__("types").UnionType) if sys.version_info >= (3, 10) else (Union,)
 
 #: The decoded JSON type that represents each supported Python type.
 _JSON: dict[Any, Any] = {
@@ -37,7 +33,7 @@ def read(kind: Any, value: Any, place: str = "") -> Any:
     origin, parts = typing.get_origin(kind), typing.get_args(kind)
     if kind is Any:
         return value
-    if origin in _UNIONS:
+    if origin is Union:
         faults = []
         for part in parts:
             try:

@@ -24,9 +24,7 @@ from .. import _zooid
 from ..client import Client
 
 if TYPE_CHECKING:
-    from typing import Any
-
-    from typing_extensions import Self
+    from typing import Any, Self
 
 __all__ = ["Ensemble", "Server"]
 
@@ -84,7 +82,6 @@ class Server:
         self._settings: dict[str, object] = {**SETTINGS, **(settings or {})}
         self._log_level = log
         self._process: subprocess.Popen[bytes] | None = None
-        self._frozen: subprocess.Popen[bytes] | None = None
         self._clients: list[Client] = []
         #: `host:port` for clients.
         self.address = f"127.0.0.1:{self._port.number}"
@@ -145,19 +142,11 @@ class Server:
         self._signal(signal.SIGSTOP)
         process = self._process
         assert process is not None
-        if hasattr(os, "waitid"):
-            os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
-        elif self._frozen is not process:
-            # macOS has no `waitid` before Python 3.13. `waitpid` reports each stop only once, and reaps on exit.
-            status = os.waitpid(process.pid, os.WUNTRACED)[1]
-            if not os.WIFSTOPPED(status):
-                process.returncode = os.waitstatus_to_exitcode(status)
-        self._frozen = process
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self) -> None:
         """Resume a frozen server."""
         self._signal(signal.SIGCONT)
-        self._frozen = None
 
     def cut_off(self) -> None:
         """Simulate a network partition by dropping all traffic to and from the server."""
