@@ -18,14 +18,18 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The image determines the compiler, and the glibc that the Debian package needs.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: rustup target add aarch64-unknown-linux-gnu
+      # With it, xtask installs Python.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: cargo xtask release-check dist
       - uses: actions/upload-artifact@v7
         with:

@@ -19,7 +19,7 @@ LIBRARIES = ["-pzooid-client", "-pzooid-recipes", "-pzooid-test", "-pzooid-pytho
 SAMPLE = ["-pzooid-client", "-pzooid-kerberos"]
 """Their dependencies are few. Those of the server take minutes to check."""
 ENVIRONMENT = {
-    "PATH": f"{OUT}/zig/bin:{OUT}/conda/bin:{os.environ['PATH']}",
+    "PATH": f"{OUT}/zig/bin:{os.environ['PATH']}",
     "CARGO_TARGET_DIR": f"{OUT}/target",
     "CARGO_INCREMENTAL": "0",
     "CARGO_PROFILE_DEV_DEBUG": "0",

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use super::{Machine, PROGRAMS, Plan, VENDORED_OPENSSL, output};
-use crate::{repo, target, tools};
+use crate::{repo, tools};
 
 /// The `zooid` binaries for one architecture. Each has `zooid-kafka` in the same directory.
 pub(super) struct Binaries {
@@ -32,9 +32,6 @@ pub(super) fn is_static(binary: &Path) -> Result<bool> {
     Ok(!headers.contains("INTERP"))
 }
 
-/// The conda-forge compiler, used when the installed one has no standard library for the target.
-const CONDA: &str = "rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94";
-
 /// Checks for the compilers of an architecture, so that a missing one fails before any long build starts.
 pub(super) fn prepare(machine: Machine) -> Result<()> {
     let cc = c_compiler(machine);
@@ -44,7 +41,7 @@ pub(super) fn prepare(machine: Machine) -> Result<()> {
             machine.name()
         )
     })?;
-    path_with_compiler(machine).map(drop)
+    add_rust_target(machine)
 }
 
 pub(super) fn c_compiler(machine: Machine) -> String {
@@ -56,7 +53,7 @@ pub(super) fn c_compiler(machine: Machine) -> String {
 
 /// Builds both programs. Each is compiled once, and linked twice by `twice-gcc`.
 pub(super) fn build(plan: &Plan, machine: Machine, time: u64) -> Result<Binaries> {
-    let path = path_with_compiler(machine)?;
+    let path = tools::path();
     let triple = machine.triple();
     let build = &plan.build;
     let fixed = build.join(triple).join("static");
@@ -160,36 +157,15 @@ fn dirs(build: &Path, path: &OsStr) -> Result<Vec<(String, String)>> {
     Ok(dirs)
 }
 
-/// Returns a `PATH` whose compiler has the standard library for the target.
-pub(super) fn path_with_compiler(machine: Machine) -> Result<OsString> {
+/// Installs Rust's standard library for an architecture, if it is missing.
+fn add_rust_target(machine: Machine) -> Result<()> {
     let triple = machine.triple();
-    let path = tools::path();
-    let has_libraries = |path: &OsStr| {
-        let mut rustc = Command::new("rustc");
-        rustc.args(["--print=target-libdir", "--target", triple]);
-        let dir = output(rustc.env("PATH", path));
-        dir.is_ok_and(|dir| Path::new(dir.trim()).is_dir())
-    };
-    if has_libraries(&path) {
-        return Ok(path);
+    let dir = output(Command::new("rustc").args(["--print=target-libdir", "--target", triple]))?;
+    if !Path::new(dir.trim()).is_dir() {
+        output(Command::new("rustup").args(["target", "add", triple]))
+            .with_context(|| format!("Rust has no standard library for {triple}"))?;
     }
-    let dir = target().join("xtask/tools/rust");
-    if !dir.join("bin/rustc").is_file() {
-        let made = Command::new("micromamba")
-            .args(["create", "-y", "-q", "--override-channels", "-c"])
-            .args(["conda-forge", "-p"])
-            .arg(&dir)
-            .args(CONDA.split(' '))
-            .status();
-        if !made.is_ok_and(|status| status.success()) {
-            bail!("there is no compiler for {triple}: `rustup target add {triple}` gets it");
-        }
-    }
-    let path = prepend(dir.join("bin"), &path)?;
-    match has_libraries(&path) {
-        true => Ok(path),
-        false => bail!("{}: no libraries for {triple}", dir.display()),
-    }
+    Ok(())
 }
 
 /// Returns a `PATH` that searches `dir` first.

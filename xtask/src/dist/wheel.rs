@@ -7,14 +7,14 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use super::{Machine, Pack, Plan, compile, output, parts, tree};
-use crate::{repo, target};
+use crate::{repo, target, tools};
 
 /// The distribution names, as wheel file names spell them.
 const LIBRARY: &str = "zooid";
 const BINARIES: &str = "zooid_bin";
 
 /// Zig links the extension module against an older glibc than the build machine has.
-const BUILD_TOOLS: [&str; 2] = ["maturin==1.16.0", "ziglang==0.15.2"];
+const BUILD_TOOLS: [&str; 2] = ["maturin==1.17.3", "ziglang==0.17.1"];
 
 /// The oldest glibc that Rust supports.
 const MANYLINUX: &str = "manylinux_2_17";
@@ -91,7 +91,7 @@ fn platforms(machine: Machine, is_static: bool) -> Vec<String> {
 pub(super) fn provide() -> Result<()> {
     if !venv().join("bin/pip").is_file() {
         output(Command::new("python3").args(["-m", "venv"]).arg(venv()))
-            .context("the wheels need python3-venv: see docs/internals/releasing.md")?;
+            .context("the wheels need Python 3.15: see docs/internals/releasing.md")?;
     }
     let mut pip = Command::new(venv().join("bin/pip"));
     pip.args(["install", "--quiet", "--disable-pip-version-check"]);
@@ -107,10 +107,7 @@ pub(super) fn library(plan: &Plan, pack: &Pack) -> Result<String> {
     println!("building the Python package for {}", pack.machine.name());
     let built = pack.work.join("maturin");
     // maturin runs Zig as a module of the first Python in `PATH`.
-    let path = compile::prepend(
-        venv().join("bin"),
-        &compile::path_with_compiler(pack.machine)?,
-    )?;
+    let path = compile::prepend(venv().join("bin"), &tools::path())?;
     let mut maturin = compile::reproducible("maturin", plan, &path, pack.time)?;
     maturin
         .args(["build", "--locked", "--profile=release", "--strip", "--zig"])
