@@ -32,9 +32,9 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.timeout-minutes }}
-    # The suites need root on Debian, where xtask installs Java, Maven, Chromium and the other system packages.
+    # The suites need root on Debian, where xtask installs the system packages, and Java, Python and GCC from conda-forge.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # --privileged: the suites create namespaces, mounts and containers.
       # --init: reaps the servers that the suites kill.
       # --volume: Podman cannot keep its overlay storage on the container's overlay file system.
@@ -55,11 +55,11 @@ jobs:
       # Debian 12's Go and Node.js are too old for the suites.
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

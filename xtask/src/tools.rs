@@ -17,6 +17,12 @@ struct Tool {
 enum Source {
     /// A Debian package.
     Debian(&'static str),
+    /// A package from conda-forge, for a language whose version in Debian is too old. Only these programs enter `PATH`, each with
+    /// its arguments.
+    Conda {
+        package: &'static str,
+        programs: &'static [&'static str],
+    },
     /// A component of the toolchain, which rustup adds.
     Rustup,
     /// A crate, pinned to a tested version.
@@ -37,10 +43,7 @@ const MICROMAMBA: &str = "put micromamba, from conda-forge, in PATH";
 
 /// conda-forge's packages for tools that Debian provides. Users other than root get these, in `target/`.
 const CONDA: &[(&str, &str)] = &[
-    ("go", "go-nocgo"),
-    ("java", "openjdk=17"),
     ("mvn", "maven"),
-    ("npm", "nodejs"),
     ("tmux", "tmux"),
     ("valgrind", "valgrind"),
     ("zsh", "zsh"),
@@ -75,35 +78,54 @@ const TOOLS: &[Tool] = &[
         check: &["ruff", "--version"],
         source: Source::Wheel {
             name: "ruff",
-            version: "0.17.8",
+            version: "0.17.9",
         },
     },
     // A runtime without the compiler is not enough.
     Tool {
         name: "java",
-        check: &["javac", "-version"],
-        source: Source::Debian("openjdk-17-jdk-headless"),
+        check: &["javac", "--release", "25", "-version"],
+        source: Source::Conda {
+            package: "openjdk=25",
+            programs: &["jar", "java", "javac", "jcmd", "jstack", "keytool"],
+        },
     },
     Tool {
         name: "mvn",
         check: &["mvn", "-version"],
         source: Source::Debian("maven"),
     },
-    // Debian's python3 has no virtual environments without this package.
     Tool {
         name: "python3",
-        check: &["python3", "-c", "import venv, ensurepip"],
-        source: Source::Debian("python3-venv"),
+        check: &[
+            "python3",
+            "-c",
+            "import ensurepip, sys; assert sys.version_info >= (3, 15)",
+        ],
+        source: Source::Conda {
+            package: "python=3.15",
+            programs: &["python3"],
+        },
     },
+    // A Go that has this setting downloads the version that `go.mod` names.
     Tool {
         name: "go",
-        check: &["go", "version"],
-        source: Source::Debian("golang-go"),
+        check: &["sh", "-c", "go env GOTOOLCHAIN | grep -q ."],
+        source: Source::Conda {
+            package: "go-nocgo",
+            programs: &["go"],
+        },
     },
+    // The suites' programs are C23, and link Debian's libraries.
     Tool {
         name: "gcc",
-        check: &["gcc", "--version"],
-        source: Source::Debian("gcc"),
+        check: &["gcc", "-std=gnu23", "-fsyntax-only", "-xc", "/dev/null"],
+        source: Source::Conda {
+            package: "gcc=16",
+            programs: &[
+                "gcc --sysroot=/ -B/usr/lib/$(uname -m)-linux-gnu -idirafter /usr/include/$(uname -m)-linux-gnu -Wl,-rpath-link,/usr/lib/$(uname -m)-linux-gnu",
+            ],
+        },
     },
     Tool {
         name: "valgrind",
@@ -112,8 +134,15 @@ const TOOLS: &[Tool] = &[
     },
     Tool {
         name: "npm",
-        check: &["npm", "--version"],
-        source: Source::Debian("npm"),
+        check: &[
+            "sh",
+            "-c",
+            "npm --version && node -e 'process.exit(+(parseInt(process.versions.node) < 26))'",
+        ],
+        source: Source::Conda {
+            package: "nodejs=26",
+            programs: &["node", "npm", "npx"],
+        },
     },
     Tool {
         name: "chromium",
@@ -271,11 +300,11 @@ pub(crate) fn provide(name: &str) -> Result<(), String> {
     let tool = find(name);
     let conda = CONDA.iter().find(|(tool, _)| *tool == name);
     let (install, may_install) = match (&tool.source, conda) {
-        (_, Some((_, package))) if !is_root() => (
-            format!(
-                "micromamba create -y -q --override-channels -c conda-forge -p '{}/{name}' {package}",
-                tools_dir().display()
-            ),
+        (_, Some((_, package))) if !is_root() => {
+            (conda_install(name, package, &[]), is_there("micromamba"))
+        }
+        (Source::Conda { package, programs }, _) => (
+            conda_install(name, package, programs),
             is_there("micromamba"),
         ),
         (Source::Debian(package), _) => (apt_install(package), may_use_apt()),
@@ -315,6 +344,9 @@ pub(crate) fn provide(name: &str) -> Result<(), String> {
         Source::Debian(package) => {
             Err(format!("{name} is missing: sudo apt-get install {package}"))
         }
+        Source::Conda { package, .. } => Err(format!(
+            "{name} is missing or too old: install {package}, or {MICROMAMBA}"
+        )),
         _ => Err(format!("{name} is missing")),
     }
 }
@@ -360,6 +392,25 @@ fn debian_packages(names: &[&str]) -> String {
     packages.collect::<Vec<_>>().join(" ")
 }
 
+/// Returns a command that installs a package, and a script in `PATH` for each of `programs`.
+fn conda_install(name: &str, package: &str, programs: &[&str]) -> String {
+    let dir = tools_dir().display().to_string();
+    let mut steps = vec![
+        format!(
+            "micromamba create -y -q --override-channels -c conda-forge -p '{dir}/{name}' {package}"
+        ),
+        format!("mkdir -p '{dir}/bin'"),
+    ];
+    for command in programs {
+        let program = command.split(' ').next().unwrap_or(command);
+        let script = format!("'{dir}/bin/{program}'");
+        steps.push(format!(
+            r#"printf '%s\n' '#!/bin/sh' 'exec "{dir}/{name}/bin/"{command} "$@"' >{script} && chmod +x {script}"#
+        ));
+    }
+    steps.join(" && ")
+}
+
 fn apt_install(packages: &str) -> String {
     format!(
         "apt-get -qq update && \
@@ -381,9 +432,11 @@ fn find(name: &str) -> &'static Tool {
 
 /// Returns `PATH` extended with the directory of the tools that xtask installed.
 pub(crate) fn path() -> std::ffi::OsString {
-    let mut dirs: Vec<PathBuf> =
-        std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
-    dirs.push(tools_dir().join("bin"));
+    // These replace the system's programs, which are missing or too old.
+    let mut dirs = vec![tools_dir().join("bin")];
+    dirs.extend(std::env::split_paths(
+        &std::env::var_os("PATH").unwrap_or_default(),
+    ));
     dirs.extend(
         CONDA
             .iter()

@@ -1,9 +1,8 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
-import java.security.PrivilegedActionException;
-import java.security.PrivilegedExceptionAction;
 import java.util.HexFormat;
 import java.util.Map;
+import java.util.concurrent.CompletionException;
 import javax.security.auth.Subject;
 import javax.security.auth.login.LoginContext;
 import javax.security.sasl.Sasl;
@@ -48,9 +47,8 @@ final class Peer {
     /** ZooKeeper's client always sends its own principal as the authorization ID; this one sends any. */
     private static SaslClient clientActingAs(String id, Subject subject, String service) throws Exception {
         String[] name = service.split("/");
-        PrivilegedExceptionAction<SaslClient> create =
-                () -> Sasl.createSaslClient(new String[] {"GSSAPI"}, id, name[0], name[1], null, null);
-        return Subject.doAs(subject, create);
+        return Subject.callAs(
+                subject, () -> Sasl.createSaslClient(new String[] {"GSSAPI"}, id, name[0], name[1], null, null));
     }
 
     private static End client(Subject subject, String[] words) throws Exception {
@@ -64,9 +62,8 @@ final class Peer {
             public byte[] step(byte[] token) throws SaslException {
                 try {
                     // As ZooKeeperSaslClient: tickets are those of the subject.
-                    return Subject.doAs(
-                            subject, (PrivilegedExceptionAction<byte[]>) () -> client.evaluateChallenge(token));
-                } catch (PrivilegedActionException refused) {
+                    return Subject.callAs(subject, () -> client.evaluateChallenge(token));
+                } catch (CompletionException refused) {
                     throw new SaslException("refused", refused.getCause());
                 }
             }
