@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use serde::Serialize;
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 /// Returns the text on one line, with control and invisible characters escaped.
 pub fn escape(text: &str) -> String {
@@ -10,8 +11,9 @@ pub fn escape(text: &str) -> String {
     for letter in text.chars() {
         match letter {
             ' '..='~' => out.push(letter),
-            // `escape_debug` would escape a combining accent at the start of a string.
-            _ => out.extend(format!(".{letter}").escape_debug().skip(1)),
+            // `escape_debug` would escape accents, and the vowel signs of many scripts.
+            _ if letter.general_category_group() == GeneralCategoryGroup::Mark => out.push(letter),
+            _ => out.extend(letter.escape_debug()),
         }
     }
     out
