@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from .expect import DEADLINE_S, Failure, eventually, require
+from .pidfd import signal_and_wait
 
 LAUNCHED: dict[Process, None] = {}
 """The processes that are running or ran during the current test, in the order of their first launch."""
@@ -36,12 +37,9 @@ def kill_pid_namespace(unshare: int) -> None:
 
     `--kill-child` does not wait: they can still write files and hold locks after `unshare` has been killed."""
     for pid in children(unshare):
-        with contextlib.suppress(ProcessLookupError), contextlib.ExitStack() as stack:
-            first = os.pidfd_open(pid)
-            stack.callback(os.close, first)
-            signal.pidfd_send_signal(first, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):
             # The first process of a namespace exits last.
-            require(select.select([first], [], [], DEADLINE_S)[0], f"the PID namespace of {pid} did not end")
+            require(signal_and_wait(pid, signal.SIGKILL, DEADLINE_S), f"the PID namespace of {pid} did not end")
 
 
 def wait_for_message(command: subprocess.Popen[Any], text: str) -> None:

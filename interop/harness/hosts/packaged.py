@@ -62,7 +62,8 @@ def prepare() -> None:
         machine.run("ip", "route", "add", APPLICATION, "dev", "eth0")
     network.command("ip", "address", "add", APPLICATION, "dev", "lan")
     PROGRAMS.mkdir()
-    (PROGRAMS / "systemctl").write_text(f'#!/bin/sh\nexec "{sys.executable}" -IS "{HERE}/systemctl.py" "$@"\n')
+    python = f'PYTHONPATH="{Path(__file__).parents[2]}" exec "{sys.executable}" -BPS'
+    (PROGRAMS / "systemctl").write_text(f'#!/bin/sh\n{python} -m harness.hosts.systemctl "$@"\n')
     (PROGRAMS / "systemctl").chmod(0o755)
     # The service's user may have no access to the build directory.
     (PROGRAMS / "zooid").touch()

@@ -2,13 +2,14 @@
 
 import fcntl
 import os
-import select
 import signal
 import socket
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+
+from ..pidfd import signal_and_wait
 
 UNIT = Path(__file__).parents[3] / "deploy/debian/zooid@.service"
 PID_FILE = Path.home() / "zooid.pid"
@@ -53,9 +54,7 @@ def start() -> None:
 
 def stop(how: signal.Signals = signal.SIGTERM) -> None:
     if is_active():
-        process = os.pidfd_open(int(PID_FILE.read_text()))
-        signal.pidfd_send_signal(process, how)
-        select.select([process], [], [])
+        signal_and_wait(int(PID_FILE.read_text()), how)
 
 
 if __name__ == "__main__":
