@@ -49,11 +49,10 @@ class Disk:
     def fill(self, leave=0):
         """Takes all that is free but for `leave` bytes."""
         path = os.path.join(self.at, "filler")
-        with open(path, "ab") as file:
+        with open(path, "ab", buffering=0) as file:
             try:
                 while True:
                     file.write(bytes(4096))
-                    file.flush()
             except OSError:
                 pass
         if leave:
