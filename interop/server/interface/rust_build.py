@@ -19,6 +19,12 @@ UNSTABLE = {"RUSTC_BOOTSTRAP": "1"}
 LOAD_ERRORS = {"E0460", "E0461", "E0463", "E0464", "E0514", "E0786"}
 
 
+def library_file(artifact: Json) -> str:
+    """Prefers the metadata, which Cargo does not link into another directory."""
+    files: list[str] = artifact["filenames"]
+    return next((file for file in files if file.endswith(".rmeta")), files[0])
+
+
 @dataclass
 class Library:
     source: str
@@ -33,6 +39,8 @@ class Build:
     """The libraries in `crates/`, by crate name."""
     files: dict[str, str]
     """All compiled libraries by crate name. A signature may name an indirect dependency."""
+    directories: list[Path]
+    """Those of all compiled libraries. Each has its own."""
     folder: Path
 
     @classmethod
@@ -49,12 +57,12 @@ class Build:
         missing = set(repo.glob("crates/*/src/lib.rs")) - {Path(each["target"]["src_path"]).resolve() for each in own.values()}
         require(own and not missing, f"{artifacts} lacks libraries of {repo}: {sorted(map(str, missing))}")
         # Cargo builds some packages again for macros. Only a library's own list of dependencies tells the copies apart.
-        linked = "".join(output("rustc", "-Zls=root", each["filenames"][0], env=UNSTABLE) for each in own.values())
-        compiled.sort(key=lambda each: Path(each["filenames"][0]).stem.removeprefix("lib") in linked)
-        built = {each["package_id"]: each["filenames"][0] for each in compiled}
+        linked = "".join(output("rustc", "-Zls=root", library_file(each), env=UNSTABLE) for each in own.values())
+        compiled.sort(key=lambda each: Path(library_file(each)).stem.removeprefix("lib") in linked)
+        built = {each["package_id"]: library_file(each) for each in compiled}
         metadata = output("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform=host-tuple",
                           f"--manifest-path={repo}/Cargo.toml")
-        libraries, files = {}, {each["target"]["name"]: each["filenames"][0] for each in compiled}
+        libraries, files = {}, {each["target"]["name"]: library_file(each) for each in compiled}
         for node in json.loads(metadata)["resolve"]["nodes"]:
             if library := own.get(node["id"]):
                 dependencies = {
@@ -66,7 +74,7 @@ class Build:
                 libraries[target["name"]] = Library(target["src_path"], library["features"], dependencies)
                 # Of several versions of a crate, signatures name the direct dependency.
                 files |= dependencies
-        return cls(libraries, files, folder)
+        return cls(libraries, files, sorted({Path(library_file(each)).parent for each in compiled}), folder)
 
     def document(self, crate: str) -> Json:
         """Rustdoc's JSON. It includes hidden items, because released aliases are hidden."""
@@ -102,7 +110,5 @@ class Build:
         return errors | self.errors({key: programs[key] for key in keys if key not in errors})
 
     def _flags(self, externs: dict[str, str]) -> list[str]:
-        # Cargo links a library that was requested by name into the parent directory of its dependencies.
-        parents = {Path(file).parent for file in self.files.values()}
-        search = [f"-Ldependency={path}" for path in sorted(parents | {parent / "deps" for parent in parents})]
+        search = [f"-Ldependency={path}" for path in self.directories]
         return ["--edition=2024", "--cap-lints=allow", *search, *(f"--extern={name}={file}" for name, file in externs.items())]
