@@ -55,7 +55,8 @@ class Authority:
         replace(self.settings, SETTINGS.format(folder=self.folder))
         replace(os.path.join(self.folder, "index.txt"), "")
         openssl("req", "-config", self.settings, "-x509", *KEY, "-keyout", self.key, "-out", self.file,
-                "-days", "30", "-subj", "/CN=" + name, "-addext", "basicConstraints=critical,CA:TRUE")
+                "-days", "30", "-subj", "/CN=" + name, "-addext", "basicConstraints=critical,CA:TRUE",
+                "-addext", "keyUsage=critical,keyCertSign,cRLSign")
         self.certificate = read(self.file)
 
     def issue(self, name: str, names: str = HERE, dates: Sequence[str] = ("-days", "30")) -> str:
