@@ -33,7 +33,7 @@ export interface Found {
 /** Searches session IDs and client addresses until a page is full. */
 export async function seek(wanted: string, signal?: AbortSignal): Promise<Found> {
   const found: Found = { sessions: [], looked: 0, isCut: true };
-  for (let after = ''; found.looked < MAX_SEARCHED && found.sessions.length < BATCH_SIZE; ) {
+  for (let after = ''; found.looked < MAX_SEARCHED && found.sessions.length < BATCH_SIZE;) {
     const page = await get<Page>(
       `v1/sessions?scope=ensemble&limit=${SEARCHED}${after && `&after=${encodeURIComponent(after)}`}`,
       signal,
