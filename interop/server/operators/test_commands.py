@@ -61,7 +61,7 @@ REVIEWED = Reviewed(
     ("other", r"zookeeper\.server\.\d", "ports"),
     ("other", r"host\.name", "Java asks for the name of an address, and Zooid for that of the machine"),
     ("other", r"java\..*|os\.memory\..*|user\..*", "there is no Java virtual machine"),
-    ("java", r"(java|sun|jdk|jetty|native|file|user|logback|audit|os)\..*", "properties of the Java virtual machine"),
+    ("java", r"(java|sun|jdk|jetty|native|file|stdin|stdout|stderr|user|logback|audit|os)\..*", "properties of the Java virtual machine"),
     ("tested", r"jvm\.memory\..*", "the names of 3.10"),
     ("tested", r"initial_configuration\..*", "Java shows null on members"),
     ("java", r"initial_configuration", "the same"),

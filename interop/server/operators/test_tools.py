@@ -59,7 +59,8 @@ class Java:
         outputs = []
         for name in self.files[1:]:
             with open(name, newline="") as file:
-                outputs.append(file.read())
+                # Zooid writes an ordinary space before AM and PM, as Java did before version 20.
+                outputs.append(re.sub("\u202f(?=[AP]M)", " ", file.read()))
         return Told(code, *outputs)
 
     def end(self) -> None:
