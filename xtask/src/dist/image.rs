@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -129,8 +129,8 @@ pub(super) fn make(pack: &Pack, binary: &Path) -> Result<String> {
 
 fn fill(pack: &Pack, binary: &Path, root: &Path) -> Result<()> {
     tree::copy(binary, &root.join(BINARY), 0o755)?;
-    for library in libraries(binary)? {
-        tree::copy(Path::new(&library), &root.join(&library[1..]), 0o755)?;
+    for (library, place) in libraries(binary)? {
+        tree::copy(&library, &root.join(place.strip_prefix("/")?), 0o755)?;
     }
     for script in SCRIPTS {
         tree::link(&root.join(script), &format!("/{BINARY}"))?;
@@ -174,17 +174,26 @@ fn copy_zones(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The shared libraries of a dynamically linked binary. Only a native binary can be packed this way, with `--binary`.
-fn libraries(binary: &Path) -> Result<Vec<String>> {
+/// The shared libraries of a dynamically linked binary, and their paths in the image. Only a native binary can be packed this way,
+/// with `--binary`.
+fn libraries(binary: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     if compile::is_static(binary)? {
         return Ok(Vec::new());
     }
     let list = output(Command::new("ldd").arg(binary))?;
-    let words = list.split_whitespace();
-    Ok(words
-        .filter(|word| word.starts_with('/'))
-        .map(str::to_owned)
-        .collect())
+    // The image has no `ld.so.cache`, so its loader may find libraries only beside the C library.
+    let libc = list
+        .split_whitespace()
+        .find(|word| word.ends_with("/libc.so.6"));
+    let libc = Path::new(libc.context("the binary does not use glibc")?);
+    let library = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+        [name, "=>", file, _] if file.starts_with('/') => {
+            Some((file.into(), libc.with_file_name(name)))
+        }
+        [loader, _] if loader.starts_with('/') => Some((loader.into(), loader.into())),
+        _ => None,
+    };
+    Ok(list.lines().filter_map(library).collect())
 }
 
 /// The default configuration of a container.
