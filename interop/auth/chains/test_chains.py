@@ -30,6 +30,8 @@ STRICTER = {
         r"^.DNS:.*: CN=([\d.]+|Ann B. Smith|a_b.corp.example), version 1",
         r"^\+EMAIL:team.example: E=a@corp.example",
         r"^-DN:O=acme: .* of type (22|30)",
+        # This host name is a BMPString.
+        r"CN=localhost.* of type 30, no names as server",
     ],
     "revocation": ["^trusted leaf: revoked"],
 }
