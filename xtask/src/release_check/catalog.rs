@@ -125,8 +125,9 @@ fn full_estimate_s(base: &Part) -> u64 {
         "build" => 16 * MINUTE,
         "simulation" => 28 * MINUTE,
         "replay" => 15 * MINUTE,
-        "health" => 12 * MINUTE,
-        "availability" | "members" | "soak" | "unit" => 7 * MINUTE,
+        "health" => 22 * MINUTE,
+        "members" | "soak" => 13 * MINUTE,
+        "availability" | "policy" | "unit" => 7 * MINUTE,
         "capacity" | "fuzz" | "macos" | "matrix" | "packages" | "partitions" | "repair" => {
             5 * MINUTE
         }
