@@ -231,8 +231,11 @@ impl Catalog<'_> {
                     .with_shipped(in_group("shipped", suite), binary)
                     .variant(linking);
                 if (linking, suite) == ("static", "crash") {
-                    // A static binary ignores LD_PRELOAD, which injects the disk errors.
-                    part = part.args(&["--deselect=storage/crash/test_disk_errors.py"]);
+                    // A static binary ignores LD_PRELOAD, which injects disk errors and observes writes.
+                    part = part.args(&[
+                        "--deselect=storage/crash/test_disk_errors.py",
+                        "--deselect=storage/crash/test_log_thread.py",
+                    ]);
                 }
                 parts.push(part);
             }
@@ -503,6 +506,22 @@ mod tests {
             bases(|part| has(part, "not release") || has(part, "slow") && !has(part, "-k"));
         let named = bases(|part| has(part, "release"));
         assert_eq!(named.difference(&others).next(), None);
+    }
+
+    #[test]
+    fn the_static_binary_omits_exactly_the_files_that_preload_a_library() {
+        let files = tidy::read_all().unwrap();
+        let preloading = files.iter().filter(|file| file.text.contains("LD_PRELOAD"));
+        let paths = preloading.filter_map(|file| file.path.strip_prefix("interop").ok());
+        let tests = paths.filter(|path| path.to_string_lossy().starts_with("storage/crash/test_"));
+        let expected = tests.map(|path| format!("--deselect={}", path.display()));
+        let part = all()
+            .into_iter()
+            .find(|it| it.name == "shipped/crash-static");
+        assert_eq!(
+            BTreeSet::from_iter(part.unwrap().arguments),
+            expected.collect()
+        );
     }
 
     #[test]
