@@ -69,6 +69,7 @@ pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Su
         );
     }
     observed.extend(query_peers(server, &queried, own_id).await);
+    server.await_current_status().await;
     observed.push(observe_self(server, own.members.get(&own_id)));
     // The queries took time, in which the quorum may have been lost.
     let seen = server.member_state().unwrap_or(seen);

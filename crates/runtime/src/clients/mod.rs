@@ -501,6 +501,7 @@ async fn drive(
             },
             FlowAction::Word(_) if input == CONTROL_WORD => return Ok(DisconnectReason::Control),
             FlowAction::Word(word) => {
+                server.await_current_status().await;
                 let answer =
                     admin::fourletter::answer(server, flow.conn().link(), word, &input[4..]);
                 send(wire, &answer, flow, around, &mut share, true).await?;

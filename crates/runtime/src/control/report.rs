@@ -18,6 +18,7 @@ impl Operation for ReportRequest {
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<FullReport, String> {
+        server.await_current_status().await;
         let server = server.clone();
         // Some metrics are read from files.
         let report = spawn_blocking(move || self_report::full(&server, &self)).await;

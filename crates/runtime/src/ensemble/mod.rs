@@ -667,6 +667,8 @@ impl EnsembleEngine {
             return false;
         };
         self.last_closed = Some((conn, link.abort()));
+        // Publish the loss in this turn: without heartbeats, the next one can be half a tick away.
+        self.published_ms = i64::MIN;
         true
     }
 

@@ -1,5 +1,7 @@
 //! Derives a member's stalls and its periods without a quorum from regular samples, without I/O.
 
+use std::time::Duration;
+
 use zooid_health::internal::{MemberEvent, MemberEventKind};
 use zooid_node::ClockReading;
 
@@ -9,11 +11,16 @@ pub(super) const SAMPLE_INTERVAL_MS: i64 = 500;
 /// A sample that is this late shows a stall.
 const MIN_STALL_MS: i64 = 750;
 
+/// After a stall, a member needs this long to read its connections to the others and to publish its status again.
+const CATCH_UP_MS: i64 = 300;
+
 /// Bounds the events that wait for a stalled disk.
 const MAX_EVENTS: usize = 1000;
 
 pub(super) struct Availability {
     last_sample: ClockReading,
+    /// When the member will have caught up with its last stall, on the monotonic clock.
+    caught_up_ms: i64,
     without_quorum_since_ms: Option<i64>,
     /// The events that are complete, and not recorded yet.
     events: Vec<MemberEvent>,
@@ -30,6 +37,7 @@ impl Availability {
         };
         Availability {
             last_sample: now,
+            caught_up_ms: now.mono_ms,
             without_quorum_since_ms: None,
             events: vec![started],
         }
@@ -40,6 +48,7 @@ impl Availability {
         let pause_ms = now.mono_ms - self.last_sample.mono_ms - SAMPLE_INTERVAL_MS;
         if pause_ms >= MIN_STALL_MS {
             self.add(now.wall_ms - pause_ms, now, MemberEventKind::Stalled);
+            self.caught_up_ms = now.mono_ms + CATCH_UP_MS;
         }
         self.last_sample = now;
         if !has_quorum {
@@ -58,6 +67,12 @@ impl Availability {
                 kind,
             });
         }
+    }
+
+    /// How long after the last sample the member's status may still date from before a stall.
+    pub(super) fn catch_up_delay(&self) -> Option<Duration> {
+        let left_ms = self.caught_up_ms - self.last_sample.mono_ms;
+        (left_ms > 0).then(|| Duration::from_millis(left_ms.unsigned_abs()))
     }
 
     /// The start of the current period without a quorum, which is no event yet.
@@ -102,5 +117,19 @@ mod tests {
             (60_500, 65_000, Stalled),
         ];
         assert_eq!(Vec::from_iter(events), expected);
+    }
+
+    #[test]
+    fn only_a_stall_delays_reports() {
+        let at = |mono_ms| ClockReading {
+            mono_ms,
+            wall_ms: 0,
+        };
+        let mut member = Availability::new(at(0));
+        let delays = [500, 1700, 5000, 5100, 5300].map(|mono_ms| {
+            member.sample(at(mono_ms), true);
+            member.catch_up_delay().map(|it| it.as_millis())
+        });
+        assert_eq!(delays, [None, None, Some(300), Some(200), None]);
     }
 }

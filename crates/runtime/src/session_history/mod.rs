@@ -74,6 +74,13 @@ impl SessionHistory {
             .sample(server.clock.now(), has_quorum);
     }
 
+    /// Returns how long a report must wait because the member has just stalled.
+    pub(crate) fn catch_up_delay(&self, server: &Server) -> Option<Duration> {
+        // A query that has waited through a stall can precede the task that would notice the stall.
+        self.sample(server);
+        self.availability.lock().catch_up_delay()
+    }
+
     fn has_news(&self, server: &Server) -> bool {
         self.availability.lock().has_events() || !session_events(&server.shared).is_empty()
     }

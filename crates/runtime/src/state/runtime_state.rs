@@ -99,6 +99,15 @@ impl Server {
         self.member().is_some() && !has_synchronised(&self.shared)
     }
 
+    /// Waits briefly if this member has just resumed from a stall. Until it has read its connections, its status
+    /// shows the role and the followers from before.
+    pub(crate) async fn await_current_status(&self) {
+        let history = self.member().and(self.runtime().session_history.get());
+        if let Some(delay) = history.and_then(|it| it.catch_up_delay(self)) {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
     pub(crate) fn data_status(&self) -> Option<DataStatus> {
         self.member()?.data.lock().clone()
     }
