@@ -279,6 +279,11 @@ const TOOLS: &[Tool] = &[
         check: &["qemu-aarch64-static", "--version"],
         source: Source::Debian("qemu-user-static"),
     },
+    Tool {
+        name: "libdeflate",
+        check: &["libdeflate-gzip", "-V"],
+        source: Source::Debian("libdeflate-tools"),
+    },
     // The image contains the build machine's time zones.
     Tool {
         name: "tzdata",

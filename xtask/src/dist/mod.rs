@@ -27,6 +27,10 @@ use crate::{repo, target};
 const PROGRAMS: [&str; 2] = ["zooid-cli", "zooid-kafka"];
 /// The feature that links OpenSSL into `zooid-kafka`.
 const VENDORED_OPENSSL: &str = "zooid-kafka/vendored-openssl";
+/// The compression level of a release.
+const MAX_EFFORT: &str = "-9";
+/// It writes the gzip format, which every container runtime reads, in about 3% fewer bytes than `gzip -9`.
+const LIBDEFLATE: &str = "libdeflate-gzip";
 
 /// A CPU architecture.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -206,6 +210,8 @@ fn make(plan: &Plan, work: &Path, time: u64) -> Result<Vec<String>> {
             compile::prepare(*machine)?;
             glibc::Glibc::find(*machine)?;
         }
+        output(Command::new(LIBDEFLATE).arg("-V"))
+            .context("install the package libdeflate-tools")?;
         parts::provide()?;
         wheel::provide()?;
     }
@@ -237,7 +243,11 @@ fn make(plan: &Plan, work: &Path, time: u64) -> Result<Vec<String>> {
             out: &plan.out,
             time,
             // An existing binary is only packaged for tests.
-            effort: if plan.binary.is_some() { "-1" } else { "-9" },
+            effort: if plan.binary.is_some() {
+                "-1"
+            } else {
+                MAX_EFFORT
+            },
         };
         fs::create_dir_all(&pack.work)?;
         made.push(image::make(&pack, &fixed)?);
@@ -279,8 +289,11 @@ impl Pack<'_> {
 
     /// Replaces a file with its `.gz` version.
     fn compress(&self, file: &Path) -> Result<()> {
-        let mut gzip = Command::new("gzip");
-        output(gzip.args(["-n", self.effort]).arg(file)).map(drop)
+        let (program, level) = match self.effort {
+            MAX_EFFORT => (LIBDEFLATE, "-12"),
+            level => ("gzip", level),
+        };
+        output(Command::new(program).args(["-n", level]).arg(file)).map(drop)
     }
 }
 
