@@ -808,7 +808,10 @@ async function main() {
     args: [...QUIET, RESOLVER_RULES],
   });
   plant(ensemble);
-  const screenshots = ({ home, another }) => shoot(ensemble, home, (options) => another(home, options));
+  const screenshots = ({ home, another }) => {
+    ensemble.shell([BAD, TURNED].map((name) => `delete '/app/${name}'`));
+    return shoot(ensemble, home, (options) => another(home, options));
+  };
   for (const [name, check] of Object.entries(words.includes('--shots') ? { screenshots } : CHECKS)) {
     if (wanted.length && !wanted.some((word) => name.includes(word))) continue;
     // The page of a member that stays when the leader is killed.
