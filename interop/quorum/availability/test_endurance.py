@@ -4,6 +4,7 @@
 """
 
 import contextlib
+import functools
 import itertools
 import os
 import subprocess
@@ -13,13 +14,16 @@ import pytest
 
 from harness.expect import eventually, note, require, same
 from harness.server import INTEROP_OUT, QUICK
-from quorum.partitions.faults import inject
+from quorum.partitions import faults
 
 from .libraries import JAVA, Program
 from .scenario import LEADER_FAULTS, PRODUCTION, Scenario, full_load, running_cluster, wide_area_links
 
 KAFKA = Path(__file__).parents[2] / "clients" / "kafka"
 FAILURES = 20
+OUTAGE_S = 10
+"""A leader that returns sooner may count as merely late. That doubles the suspicion timeout, until a failover disconnects Kafka."""
+NETWORK_FAULTS = (faults.leader_isolated, faults.leader_cannot_receive, faults.leader_cannot_send)
 
 pytestmark = [pytest.mark.slow, pytest.mark.namespaces(on_host=lambda _: subprocess.run([KAFKA / "install"], check=True))]
 
@@ -34,6 +38,20 @@ def start_broker(folder, member):
     broker = Program(os.path.join(folder, "broker"), [*java, "kafka.Kafka", str(properties)])
     eventually(lambda: broker.alive() and "Ready to serve as the new controller" in broker.log(), "the broker is the controller")
     return broker
+
+
+def lasting(fault):
+    """Keeps a silent leader away for `OUTAGE_S` after its successor serves."""
+
+    @functools.wraps(fault)
+    def run(scenario):
+        if fault is faults.leader_paused:
+            fault(scenario, OUTAGE_S)
+        else:
+            fault(scenario)
+            scenario.last(OUTAGE_S if fault in NETWORK_FAULTS else 0)
+
+    return run
 
 
 @pytest.mark.java
@@ -54,7 +72,7 @@ def test_leader_latch_and_kafka_see_no_state_change(folder, seed, rounds):
         scenario = stack.enter_context(Scenario(cluster, seed))
         for fault in itertools.islice(itertools.cycle(LEADER_FAULTS), rounds or FAILURES):
             scenario.move_leadership(scenario.victim)
-            inject(scenario, fault)
+            faults.inject(scenario, lasting(fault))
             same(sorted(holder.lines), ["state CONNECTED", "state LEADER"], f"the holder's states after {fault.__name__}")
             same(standby.lines, ["state CONNECTED"], f"the standby's states after {fault.__name__}")
             same(broker.log().count("Opening socket connection"), 1, f"the broker's connections after {fault.__name__}")

@@ -223,13 +223,14 @@ def leader_stopped(scene):
     scene.cluster.start(old)
 
 
-def leader_paused(scene):
+def leader_paused(scene, extra_s=0):
     """SIGSTOP, for longer than the others wait; afterwards it believes that it leads."""
     old = scene.leader()
     old.pause()
     try:
         scene.new_leader(scene.others(old))
         scene.go_on(*scene.others(old))
+        scene.last(extra_s)
     finally:
         old.resume()
 
