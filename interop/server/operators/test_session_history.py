@@ -148,7 +148,9 @@ def test_a_member_that_fails(ensemble, admin, start, fault):
     application = start(member)
     session = application.id
     application.run(f"client.create('/by-{fault}')")
-    eventually(lambda: leader.read("/by-" + fault) is not None, "the write")
+    reader = leader.client()
+    eventually(lambda: reader.exists("/by-" + fault), "the write")
+    reader.close()
     # A crash loses the last half second of records.
     eventually(lambda: f"{session:#x}" in Path(member.data, "zooid.sessions").read_text(), "the record")
     getattr(member, fault)()
