@@ -13,6 +13,9 @@ import pytest
 
 from .expect import DEADLINE_S
 
+# pytest deletes PYTEST_CURRENT_TEST after each test, and a thread that is copying `os.environ` then gets a KeyError.
+pytest.MonkeyPatch().setattr("_pytest.runner._update_current_test_var", lambda *_: None)
+
 Environment = Callable[[pytest.Function], AbstractContextManager[Any]]
 """Creates the one argument of a test's body. Leaving it must end whatever the body can block on."""
 
