@@ -215,7 +215,8 @@ def test_the_clients_of_an_earlier_release_are_unknown(deploy):
         host.start([released(), "serve", "--config", CONFIG])
         d.wait_ready()
     if not release_has_subtree_acls():
-        assert "nothing was changed" in refusal(d, "subtree-acl", "apply", "-", input="/b sasl:app:cdrwa")
+        text = refusal(d, "subtree-acl", "apply", "-", input="/b sasl:app:cdrwa")
+        assert "no member accepted the request" in text and text.count("earlier Zooid release") == 3, text
         return
     assert acl(d, "set", "/a", "sasl:app:cdrwa").stderr.count("the effect is unknown") == 3
     assert "0.1.4" in refusal(d, "subtree-acl", "apply", "-", input="/b sasl:app:cdrwa")

@@ -19,7 +19,7 @@ from harness.hosts.deployment import CONF, CONFIG, DATA
 from harness.hosts.writer import PARENT, SessionWriter
 from harness.server import ZOOID
 
-from .test_policy import APP, LOGIN, http_get, released, restart, status, wipe
+from .test_policy import APP, LOGIN, http_get, release_has_policy, released, restart, status, wipe
 
 pytestmark = pytest.mark.namespaces
 full = pytest.mark.full
@@ -283,7 +283,7 @@ def test_a_java_member_blocks_new_rules_and_is_reported_later(folder):
 
 
 @pytest.mark.slow
-def test_the_release_never_serves_around_a_rule_and_returns_once_all_is_undone(deploy):
+def test_the_release_enforces_a_rule_or_is_reported_and_returns_once_all_is_undone(deploy):
     d = deploy(login=APP)
     host = d.hosts[3]
     connect(host, APP).create("/billing")
@@ -297,7 +297,8 @@ def test_the_release_never_serves_around_a_rule_and_returns_once_all_is_undone(d
         eventually(lambda: may_read(host, "/billing", APP) and status(d).startswith("Healthy"), lambda: status(d))
     else:
         eventually(lambda: "cannot enforce the subtree ACLs" in status(d), lambda: status(d))
-    assert not may_read(host, "/billing")
+    # 0.1.2 refuses clients instead. 0.1.1 does not read the policy, so it ignores the rule, as docs/reference/upgrades.md warns.
+    assert bool(may_read(host, "/billing")) == (not release_has_policy())
     d.zooid("subtree-acl", "remove", "/billing")
     restart(d, host, is_old=True)
     eventually(lambda: may_read(host, "/billing", (APP[0], "new")), lambda: status(d))
