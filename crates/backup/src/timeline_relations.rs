@@ -24,8 +24,8 @@ use crate::mutations::Rule;
 use crate::names::{BackupObject, EpochHistory, Timeline};
 use crate::point_in_time::PointInTime;
 
-/// A timeline that ends further than this in the future was written with a wrong clock.
-const MAX_CLOCK_SKEW_MS: i64 = 5 * 60_000;
+/// A time in the backup that is further than this in the future was written with a wrong clock.
+pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 5 * 60_000;
 
 /// A catalog, and what the checkpoints record about its timelines.
 #[derive(Debug)]

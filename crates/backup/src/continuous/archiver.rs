@@ -84,7 +84,7 @@ impl<H: ArchiverHost> Archiver<H> {
     }
 
     pub fn status(&self) -> ArchiverStatus {
-        self.machine.status()
+        self.machine.status(self.host.now().wall_ms)
     }
 
     /// For how long the other members wait for a round of this one.

@@ -33,6 +33,7 @@ use super::member::{ArchiverOptions, BackupMember, Relation};
 use super::tracked::TrackedTimeline;
 use crate::mutations::Rule;
 use crate::names::Timeline;
+use crate::timeline_relations::MAX_CLOCK_SKEW_MS;
 
 /// What a member knows of the backup. The times are Unix milliseconds.
 #[derive(Debug, Clone, Default)]
@@ -104,12 +105,17 @@ impl Machine {
         }
     }
 
-    pub(super) fn status(&self) -> ArchiverStatus {
+    pub(super) fn status(&self, wall_ms: i64) -> ArchiverStatus {
         let tracked = self.tracked();
+        // A time from a wrong clock does not say which writes are archived. It would count as current until it has passed.
+        let restorable_ms = match self.findings.restorable_ms {
+            ms if ms > wall_ms + MAX_CLOCK_SKEW_MS => 0,
+            ms => ms,
+        };
         ArchiverStatus {
             timeline: tracked.map(|it| it.timeline().clone()),
             writes: tracked.is_some_and(TrackedTimeline::is_writing),
-            restorable_ms: self.findings.restorable_ms,
+            restorable_ms,
             has_log: self.findings.has_log,
             gap_end_ms: self.findings.gap_end_ms,
             other_writer: self.findings.other_writer.clone(),

@@ -116,7 +116,7 @@ fn a_search_chooses_the_oldest_of_the_longest_own_timelines() {
     ];
     let mut machine = Machine::new(OPTIONS);
     choose(&mut machine, &heads, &member(), 0);
-    assert_eq!(machine.status().timeline, Some(name("b")));
+    assert_eq!(machine.status(0).timeline, Some(name("b")));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_member_claims_an_expired_lease_and_writes_only_after_reading_it_back() {
         step(&mut machine, &written_by(OWN_ID)),
         RoundStep::Resume
     ));
-    assert!(!machine.status().writes);
+    assert!(!machine.status(0).writes);
     assert!(matches!(step(&mut machine, &held), RoundStep::Watch { .. }));
 }
 
@@ -165,12 +165,12 @@ fn a_writer_keeps_a_deleted_checkpoint_and_yields_to_another_writer() {
     let mut machine = writing();
     let deleted = tracked(&mut machine).head_without_checkpoint();
     assert!(matches!(step(&mut machine, &deleted), RoundStep::Write));
-    assert!(machine.status().writes);
+    assert!(machine.status(0).writes);
     assert!(matches!(
         step(&mut machine, &written_by(OTHER_ID)),
         RoundStep::Watch { .. }
     ));
-    assert!(!machine.status().writes);
+    assert!(!machine.status(0).writes);
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn a_writer_releases_the_lease_when_an_election_leaves_it_without_evidence() {
     };
     let step = step_of(&mut machine, &written_by(OWN_ID), &without_log, 0);
     assert!(matches!(step, RoundStep::ReleaseLease(_)));
-    assert!(!machine.status().writes);
+    assert!(!machine.status(0).writes);
 }
 
 #[test]
@@ -249,13 +249,21 @@ fn a_member_that_leaves_remembers_the_end_and_ignores_shorter_timelines() {
     machine.leave(11);
     let end = Predecessor::new(&name("a"), 10, 900);
     assert_eq!(machine.findings().previous_timeline, Some(end));
-    let status = machine.status();
+    let status = machine.status(0);
     assert_eq!(
         (status.timeline, status.writes, status.restorable_ms),
         (None, false, 0)
     );
     let result = choose(&mut machine, &[written_by(OTHER_ID)], &member(), 0);
     assert_eq!(result, SearchResult::Begin);
+}
+
+#[test]
+fn a_restorable_time_beyond_ordinary_clock_skew_is_unknown() {
+    let mut machine = on_standby();
+    machine.tracked_mut().unwrap().1.restorable_ms = 301_000;
+    assert_eq!(machine.status(1000).restorable_ms, 301_000);
+    assert_eq!(machine.status(999).restorable_ms, 0);
 }
 
 #[test]
