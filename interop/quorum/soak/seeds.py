@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from pathlib import Path
 
 from harness import process
 from harness.process import Process
@@ -27,6 +28,8 @@ class Run(Process):
     def __init__(self, folder: str, *arguments: object) -> None:
         super().__init__(folder)
         os.makedirs(folder, exist_ok=True)
+        # The output is appended, so an earlier run of this seed would count in the report and the totals.
+        Path(self.log_file).unlink(missing_ok=True)
         self.started = time.monotonic()
         self.launch([sys.executable, "-m", "quorum.soak.one", *map(str, arguments)], env=os.environ | {"TMPDIR": folder})
 
