@@ -76,11 +76,9 @@ async fn run_process(simulation: Rc<Simulation>, server: usize, writer_id: i64) 
         if simulation.now_ms() >= next_ms && simulation.world.borrow().is_serving(server) {
             let result = archiver.round(false).await;
             next_ms = result.unwrap_or(simulation.now_ms() + INTERVAL_MS);
-            checks::after_round(
-                &mut simulation.world.borrow_mut(),
-                server,
-                archiver.status(),
-            );
+            // This reads the clock, which borrows the world.
+            let status = archiver.status();
+            checks::after_round(&mut simulation.world.borrow_mut(), server, status);
         }
         simulation
             .sleep((next_ms - simulation.now_ms()).clamp(100, 1000))
