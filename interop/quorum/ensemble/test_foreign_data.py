@@ -34,6 +34,8 @@ def start(ensemble, *members):
 def test_old_volume_stays_out_until_its_data_is_moved(folder):
     with Ensemble("zzz", folder) as ensemble:
         old, second, third = ensemble.members
+        # A follower can apply a write before it has logged it, unless the quorum needs its acknowledgement.
+        second.kill()
         put(old, "/old")
         ensemble.end()
         for name in ("currentEpoch", "acceptedEpoch"):
