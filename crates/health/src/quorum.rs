@@ -172,10 +172,11 @@ impl QuorumStatus {
             || is_refused && waits.all(|wait| !wait.doubts_refusal_by(id))
     }
 
-    /// Recognises a leader with `leaderServes=no`: the only voter that is not serving while the others follow.
+    /// Recognises a Java leader with `leaderServes=no`: the only voter that is not serving, if no other is known to lead.
     fn infer_idle_leader(&mut self, survey: &Survey) {
         let has_follower = survey.serving().any(|(_, one)| one.mode == "follower");
-        let has_leader = survey.serving().any(|(_, one)| one.is_leader());
+        let has_leader =
+            survey.serving().any(|(_, one)| one.is_leader()) || survey.leader_view().is_some();
         if !has_follower || has_leader || self.voters(Presence::Up).len() + 1 != self.voter_count()
         {
             return;
@@ -186,7 +187,8 @@ impl QuorumStatus {
                 && member.own.is_none()
                 && !survey.is_observer(member)
         });
-        if let [(_, Some(id))] = idle.collect::<Vec<_>>()[..]
+        if let [(member, Some(id))] = idle.collect::<Vec<_>>()[..]
+            && (survey.named_leaders().iter()).all(|named| Some(*named) == member.id)
             && survey.in_quorum.is_empty()
             && !self.doubtful.contains(id)
         {

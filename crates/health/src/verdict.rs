@@ -752,6 +752,31 @@ mod tests {
     }
 
     #[test]
+    fn an_idle_java_voter_is_down_if_another_voter_is_known_to_lead() {
+        use Presence::{Down, Up};
+        let mut sample = ensemble();
+        sample.members[1].report = Err(ProbeFailure::NotServing);
+
+        let mut unreachable_leader = sample.clone();
+        unreachable_leader.members[2].report =
+            Err(ProbeFailure::Unreachable("no route".to_owned()));
+        change(&mut unreachable_leader, 1, |follower| {
+            follower.health_metrics = Metrics::parse("zk_leader_id\t3\nzk_leader_epoch\t1\n");
+        });
+
+        sample.members[2].report = Err(ProbeFailure::NotServing);
+        let mut idle_leader = Survey::new(sample);
+        let mut own = crate::SelfReport::default();
+        (own.id, own.state) = (Some(3), "leader".to_owned());
+        own.learners = [1, 4].into();
+        idle_leader.add_response("host3:2181", &own.line());
+
+        let verdicts = [evaluate(&unreachable_leader), idle_leader.evaluate()];
+        assert_eq!(verdicts.each_ref().map(presence), [[Up, Down, Up, Up]; 2]);
+        assert_eq!(verdicts.map(|it| may_stop(&it)[2]), [false; 2]);
+    }
+
+    #[test]
     fn a_client_port_that_the_caller_cannot_reach_is_a_note() {
         let mut sample = ensemble();
         stop(&mut sample, 1);

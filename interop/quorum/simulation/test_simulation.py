@@ -60,5 +60,9 @@ def test_a_java_learner_retries_until_its_java_leader_listens():
     simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 41326)
 
 
+def test_a_java_voter_without_a_leader_is_not_taken_for_the_leader():
+    simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 20417)
+
+
 def test_a_new_member_may_crash_before_it_records_its_first_synchronisation():
     simulate("ensemble", "--runs", 1, "--upto", 1, "--for", 0, "--seed", 40531)
