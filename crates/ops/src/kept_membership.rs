@@ -9,7 +9,9 @@ use zooid_config::internal::{
 };
 use zooid_config::{Config, ConfigSources, Membership, Role, examine, stored_membership_path};
 use zooid_health::{Finding, Level};
+use zooid_runtime::ensemble::config_files::configured_members;
 use zooid_runtime::internal::{retire_memberships, write_membership};
+use zooid_store::OsFileSystem;
 
 use crate::files::write_atomically;
 
@@ -101,6 +103,14 @@ impl KeptMembership {
         ) else {
             return Ok(());
         };
+        // The named file is outdated if a stored version has its lines. Version 0 is then free for the
+        // lines that a template may bring back, as after a wipe.
+        if self.configured.dynamic_file(false) == current.dynamic_file(false)
+            && let Some(file) = &config.file
+            && let Some(template) = configured_members(file, &OsFileSystem)
+        {
+            self.configured = template;
+        }
         self.configured.version = 0;
         self.store(current, CARRIED_OVER)?;
         let marker = void_marker(&self.base, named);

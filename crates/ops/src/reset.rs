@@ -233,4 +233,38 @@ mod tests {
             assert_eq!((kept.members.len(), kept.version), (2, expected));
         }
     }
+
+    #[test]
+    fn the_template_is_still_outdated_after_a_reset() {
+        let one = "server.1=127.0.0.1:1:2\n";
+        let two = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n";
+        let [dir, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (file, data) = (dir.path().join("zoo.cfg"), data.path());
+        let dynamic = dir.path().join("zoo.cfg.dynamic.300000000");
+        let settings = format!("dataDir={}\nreconfigEnabled=true\n", data.display());
+        let template = format!("{settings}{one}");
+        let rewritten = format!("{settings}dynamicConfigFile={}\n", dynamic.display());
+        for (path, text) in [
+            (file.clone(), rewritten.as_str()),
+            (dir.path().join("zoo.cfg.bak"), &template),
+            (dynamic, two),
+            (data.join("myid"), "1"),
+            (data.join("zoo.cfg.dynamic.0"), one),
+            (data.join("zoo.cfg.dynamic.300000000"), two),
+        ] {
+            fs::write(path, text).unwrap();
+        }
+        let sources = ConfigSources {
+            file: Some(file.clone()),
+            ..ConfigSources::default()
+        };
+        let config = || examine(sources.clone()).config.unwrap();
+        Reset::new(&config()).run().unwrap();
+        Reset::new(&config()).finish_at_start().unwrap();
+        for text in [rewritten, template] {
+            fs::write(&file, &text).unwrap();
+            let kept = config().membership.unwrap();
+            assert_eq!((kept.members.len(), kept.version), (2, 1), "{text}");
+        }
+    }
 }
