@@ -106,6 +106,11 @@ impl QuorumStatus {
 
     /// Whether the members that responded see `id` in the quorum, or `None` if they cannot tell.
     fn witnessed(&self, survey: &Survey, integrity: &Integrity, id: i64) -> Option<bool> {
+        // The leader keeps a frozen learner's connection for `syncLimit`, long after its heartbeats have stopped.
+        let is_learner = (survey.leader_report()).is_some_and(|it| it.learners.contains(&id));
+        if is_learner && survey.contact_lost_ms(id).is_some() {
+            return Some(false);
+        }
         let mut reports = survey.reports();
         if survey.in_quorum.contains(&id) || reports.any(|(_, it)| it.learners.contains(&id)) {
             return Some(true);

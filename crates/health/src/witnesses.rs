@@ -335,6 +335,29 @@ mod tests {
     }
 
     #[test]
+    fn a_learner_is_down_once_the_leader_and_all_other_witnesses_have_lost_it() {
+        // Each witness, and when its contact with server 2 ended.
+        for (ends, expected) in [
+            (&[(1, Some(7)), (3, Some(9))][..], "DOWN"),
+            (&[(3, Some(9))], "DOWN"),
+            (&[(1, None), (3, Some(9))], "up"),
+            (&[(1, Some(7)), (3, None)], "up"),
+            (&[(1, Some(7))], "up"),
+        ] {
+            let mut quorum = quorum();
+            quorum.members.remove(&2);
+            let reached = Vec::from_iter(ends.iter().map(|(id, _)| *id));
+            let mut survey = survey(&reached, &quorum, ProbeFailure::Unreachable);
+            for &(id, end) in ends {
+                let own = survey.members[id as usize - 1].own.as_mut().unwrap();
+                own.contacts.insert(2, end);
+                own.learners.extend([1, 2].iter().filter(|_| id == 3));
+            }
+            assert_eq!(roles(&survey)[1], expected, "{ends:?}");
+        }
+    }
+
+    #[test]
     fn a_member_that_is_cut_off_knows_the_others_as_down_only_if_they_refuse_it_too() {
         let mut quorum = QuorumReport::default();
         quorum.members.insert(1, MemberReport::default());

@@ -4,6 +4,8 @@ import socket
 import subprocess
 import time
 
+import pytest
+
 from harness.ensemble import Ensemble
 from harness.expect import eventually
 from harness.server import ZOOID
@@ -13,8 +15,9 @@ from quorum.availability.scenario import PRODUCTION
 PAUSE_S = 1.5
 
 
-def test_a_member_that_has_just_frozen_is_not_up(folder):
-    with Ensemble("zzz", folder, PRODUCTION) as ensemble:
+@pytest.mark.parametrize("voters", [3, 5])
+def test_a_member_that_has_just_frozen_is_not_up(folder, voters):
+    with Ensemble("z" * voters, folder, PRODUCTION) as ensemble:
         servers = ",".join(member.connect_string for member in ensemble.members)
 
         def status():
@@ -27,7 +30,7 @@ def test_a_member_that_has_just_frozen_is_not_up(folder):
             text = status()
         finally:
             frozen.resume()
-        assert text.startswith("Degraded"), text
+        assert text.startswith(f"Degraded: {voters - 1} of {voters} voters up"), text
 
 
 def test_a_resumed_leader_does_not_confirm_a_follower_that_died_meanwhile(folder):
