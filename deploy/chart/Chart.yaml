@@ -2,7 +2,7 @@ apiVersion: v2
 name: zooid
 description: An ensemble of Zooid, a drop-in replacement for Apache ZooKeeper
 type: application
-version: 0.1.4
-appVersion: 0.1.4
+version: 0.2.0
+appVersion: 0.2.0
 kubeVersion: ">=1.30.0-0"
 keywords: [zookeeper]

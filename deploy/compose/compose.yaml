@@ -3,7 +3,7 @@
 name: zooid
 
 x-member: &member
-  image: zooid:${ZOOID_VERSION:-0.1.4}
+  image: zooid:${ZOOID_VERSION:-0.2.0}
   read_only: true
   restart: unless-stopped
   # Gives a leader time to hand over before it exits.

@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import tomllib
 from pathlib import Path
 
 from harness.server import REPO
@@ -50,8 +51,8 @@ def test_outside_from_packages(folder, server):
     # No registry has the crates, so a lock file in a package could not name them.
     command = ["cargo", "package", "--quiet", "--no-verify", "--exclude-lockfile", "--allow-dirty", "--target-dir", folder]
     subprocess.run([*command, *(f"--package={crate}" for crate in CRATES)], cwd=REPO, check=True)
-    # A declaration written for the first release must keep resolving.
-    manifest = MANIFEST.format(source='version = "0.1.0"') + "[patch.crates-io]\n"
+    version = tomllib.loads(Path(REPO, "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    manifest = MANIFEST.format(source=f'version = "{version}"') + "[patch.crates-io]\n"
     for crate in CRATES:
         [package] = Path(folder, "package").glob(f"{crate}-*.crate")
         subprocess.run(["tar", "-xzf", package, "-C", folder], check=True)

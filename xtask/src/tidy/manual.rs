@@ -6,8 +6,8 @@ use crate::bench::page::{BEGIN, END};
 const USER_DIRS: &[&str] = &["docs/guides", "docs/reference"];
 
 /// The last release, and the words of its pages in `docs` without generated text. A word is a token with a letter or digit.
-const RELEASE: &str = "0.1.3";
-const RELEASE_WORDS: usize = 59_987;
+const RELEASE: &str = "0.1.4";
+const RELEASE_WORDS: usize = 67_309;
 
 /// The markers around generated text: in a reference, and on the benchmark page.
 const GENERATED: [(&str, &str); 2] = [("<!-- Generated", "<!-- End of generated"), (BEGIN, END)];
