@@ -152,7 +152,6 @@ mod tests {
             "clippy",
             "fuzz",
             "macos",
-            "interface",
             "typecheck",
         ];
         let installs = PARTS.iter().map(|part| format!("install {}", part.name));

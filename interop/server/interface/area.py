@@ -57,7 +57,6 @@ class Area(ABC):
         facts = old | {fact for fact in self.found if not re.search(self.excluded, fact)}
         require(facts, "nothing was discovered")
         self._require(facts)
-        self.file.parent.mkdir(exist_ok=True)
         self.write(facts)
         return f"{len(facts - old)} new facts"
 

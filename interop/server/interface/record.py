@@ -1,8 +1,8 @@
 """Adds the interface of this build to released/. Run it for each release.
 
-    interop/run interface record [PREFIX...]
+    interop/run interface record [AREA...]
 
-A prefix such as `rust` or `rust/zooid_client` selects the files whose names start with it.
+An area, such as `metrics`, is the name of a file there. The default is all areas.
 """
 
 import sys
@@ -12,19 +12,16 @@ from pathlib import Path
 from harness.process import kill_all
 
 from .areas import areas
-from .rust_api import Workspace
 
 
-def main(prefixes: list[str]) -> None:
+def main(names: list[str]) -> None:
     with tempfile.TemporaryDirectory(prefix="zooid-interface-") as folder:
-        known = areas(Path(folder), Workspace(Path(folder)), is_recording=True)
+        known = {area.name: area for area in areas(Path(folder))}
+        if unknown := set(names) - known.keys():
+            sys.exit(f"unknown areas: {', '.join(sorted(unknown))}. Choose from {', '.join(known)}")
         try:
-            for prefix in prefixes or [""]:
-                selected = [area for area in known if area.name.startswith(prefix)]
-                if not selected:
-                    sys.exit(f"no area starts with {prefix!r}")
-                for area in selected:
-                    print(f"{area.name}: {area.record()}", flush=True)
+            for name in names or known:
+                print(f"{name}: {known[name].record()}", flush=True)
         finally:
             kill_all()
 

@@ -19,7 +19,7 @@ const fn rule(paths: &'static str, parts: &'static str) -> Rule {
 #[rustfmt::skip]
 const RULES: &[Rule] = &[
     // The first tier covers these.
-    rule("crates/*/tests crates/microbench/src crates/microbench/examples crates/sim/examples bench", ""),
+    rule("crates/*/tests crates/microbench/src crates/microbench/examples crates/sim/src crates/sim/examples bench", ""),
     rule("clippy.toml deny.toml rustfmt.toml xtask/src/bench xtask/src/changed xtask/src/tidy", ""),
 
     rule("*.md */*.md interop/*/*/*.md docs", "book"),
@@ -29,7 +29,7 @@ const RULES: &[Rule] = &[
     rule("docs/guides/testing.md docs/guides/recipes.md", "app-tests client packages wheel"),
     rule("docs/reference/alerts.md", "guides prometheus"),
     rule("docs/reference/metrics.md", "prometheus"),
-    rule("docs/reference/configuration.md docs/reference/containers.md docs/reference/rust-compatibility.md", "interface"),
+    rule("docs/reference/configuration.md docs/reference/containers.md", "interface"),
     rule("docs/reference/console.md", "console"),
     rule("docs/reference/limits.md", "operators"),
     rule("docs/reference/python.md", "wheel"),
@@ -43,7 +43,6 @@ const RULES: &[Rule] = &[
     rule("fuzz/corpus fuzz/fuzz_targets fuzz/src xtask/src/fuzz.rs", "fuzz"),
     rule("python/src python/tests python/zooid", "availability interface macos wheel"),
 
-    rule("crates/sim/src", "interface"),
     rule("crates/backup/src crates/runtime/src/backup crates/ops/src/restore crates/cli/src/backup crates/cli/src/restore",
         "backup beside book capacity changes chart console disasters formats guides health interface link link-kafka \
          macos members operators packages partitions policy prometheus reconfig repair replay security soak"),

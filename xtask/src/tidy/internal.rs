@@ -1,4 +1,4 @@
-//! Checks that each `internal` module, which the interface suite ignores, is marked as not offered to other programs.
+//! Checks that each `internal` module is marked as not offered to other programs.
 
 use super::text::File;
 
@@ -29,7 +29,7 @@ pub(super) fn declarations(files: &[File]) -> Vec<String> {
                     ));
                 }
             } else if line.starts_with("pub ") && attributes.contains(&GATE) {
-                // The interface suite enables the feature, so it would miss a released item behind it.
+                // The workspace enables the feature, so no test would notice that other programs lack this item.
                 report("of the public items, only the module internal may need that feature");
             }
             attributes.clear();
