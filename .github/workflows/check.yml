@@ -67,15 +67,12 @@ jobs:
       matrix:
         include:
           - parts: full
-          - parts: zooid-0.1.3
+          - parts: zooid-0.1.4
           - parts: zookeeper-3.10
           - parts: simulation
           - parts: soak
           - parts: systems
           - parts: extended
-          - parts: zooid-0.1.2
-          - parts: zooid-0.1.1
-          - parts: zooid-0.1.0
           - parts: kubelet
     uses: ./.github/workflows/test.yml
     with:

@@ -47,10 +47,8 @@ def wait_for_agreement(d, faults="the policy (is|in)|only administrators|access 
     eventually(lambda: not re.search(faults, status(d)), lambda: status(d))
 
 
-def wait_for_upgrade(d, read_only):
-    """Release 0.1.1 saves a command in a writable zoo.cfg and this one as an override, which remains a note."""
-    if read_only or release_has_policy():
-        wait_for_agreement(d)
+def wait_for_upgrade(d):
+    wait_for_agreement(d)
     eventually(lambda: status(d).startswith("Healthy"), lambda: status(d))
 
 
@@ -63,10 +61,6 @@ def released():
     path = os.environ.get("ZOOID_RELEASED", "")
     require(os.path.isfile(path), "set ZOOID_RELEASED to the absolute path of a released zooid binary")
     return path
-
-
-def release_has_policy():
-    return "--accept-policy" in subprocess.run([released(), "reload", "--help"], capture_output=True, text=True, check=True).stdout
 
 
 def run_released(d, *args, input=None):
@@ -155,7 +149,7 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     with rules.enforced_by(*(host.ip for host in members)):
         for host in members[1:]:
             switch(host, False)
-        wait_for_upgrade(d, read_only)
+        wait_for_upgrade(d)
         members[2].stop()
         wipe(members[2])
         members[2].start()
@@ -163,17 +157,16 @@ def test_upgrade_from_and_rollback_to_the_release(deploy, read_only):
     with rules.enforced_by(members[2].ip):
         switch(members[2], True)
     assert admits(members[2].ip, ("later", "later"))
-    assert ("ignores the replicated users" in status(d)) != release_has_policy()
-    if release_has_policy():
-        members[2].stop()
-        wipe(members[2])
-        with rules.enforced_by(members[2].ip):
-            switch(members[2], True)
+    assert "ignores the replicated users" not in status(d)
+    members[2].stop()
+    wipe(members[2])
+    with rules.enforced_by(members[2].ip):
+        switch(members[2], True)
     with rules.enforced_by(*(host.ip for host in members)):
         for is_old in True, False:
             for host in members:
                 switch(host, is_old)
-    wait_for_upgrade(d, read_only)
+    wait_for_upgrade(d)
 
 
 @pytest.mark.slow
@@ -191,12 +184,11 @@ def test_an_upgrade_undoes_no_change_of_the_release(deploy, old_peers, read_only
     with rules.enforced_by(*(one.ip for one in d.running())):
         for one in host, *peers[:old_peers]:
             restart(d, one)
-    wait_for_upgrade(d, read_only)
+    wait_for_upgrade(d)
 
 
 @pytest.mark.slow
-def test_a_removal_by_the_release_on_a_member_that_has_missed_the_user_is_reported(deploy):
-    """Release 0.1.1 leaves no trace of that removal, so the member later gets the user from the policy."""
+def test_a_removal_by_the_release_holds_on_a_member_that_has_missed_the_user(deploy):
     d = deploy(login=APP, read_only=True)
     host = d.hosts[3]
     host.stop()
@@ -205,9 +197,6 @@ def test_a_removal_by_the_release_on_a_member_that_has_missed_the_user_is_report
     restart(d, host, is_old=True)
     run_released(d, "passwd", "guest", "--delete")
     restart(d, host)
-    if not release_has_policy():
-        eventually(lambda: re.match(r"Degraded.* user guest is .*set \(\w+\) on server\.3", status(d)), lambda: status(d))
-        d.zooid("user", "remove", "guest")
     assert [admits(one.ip, GUEST) for one in d.running()] == [False] * 3
     wait_for_agreement(d)
 

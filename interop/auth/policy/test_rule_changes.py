@@ -11,11 +11,10 @@ import urllib.request
 import pytest
 from harness import wire
 from harness.expect import DEADLINE_S, eventually
-from harness.hosts.deployment import CONFIG
 from harness.server import ZOOID
 
-from .test_policy import APP, released, restart
-from .test_tenants import NO_AUTH, connect, may_read, refusal, release_has_subtree_acls, rules
+from .test_policy import APP, restart
+from .test_tenants import NO_AUTH, connect, may_read, refusal, rules
 
 pytestmark = pytest.mark.namespaces
 
@@ -208,20 +207,12 @@ def test_a_file_is_applied_in_one_transaction_or_not_at_all(deploy):
 
 
 @pytest.mark.slow
-def test_the_clients_of_an_earlier_release_are_unknown(deploy):
+def test_a_rule_file_applies_during_an_upgrade(deploy):
     d = deploy(login=APP)
     for host in d.running():
-        host.stop()
-        host.start([released(), "serve", "--config", CONFIG])
-        d.wait_ready()
-    if not release_has_subtree_acls():
-        text = refusal(d, "subtree-acl", "apply", "-", input="/b sasl:app:cdrwa")
-        assert "no member accepted the request" in text and text.count("earlier Zooid release") == 3, text
-        return
-    assert acl(d, "set", "/a", "sasl:app:cdrwa").stderr.count("the effect is unknown") == 3
-    assert "0.1.4" in refusal(d, "subtree-acl", "apply", "-", input="/b sasl:app:cdrwa")
+        restart(d, host, is_old=True)
     restart(d, d.followers()[0])
-    assert acl(d, "apply", "-", input="/b sasl:app:cdrwa").stderr.count("the effect is unknown") == 2
+    assert "the effect is unknown" not in acl(d, "apply", "-", input="/b sasl:app:cdrwa").stderr
     assert [may_read(host, "/b") for host in d.running()] == [False] * 3
-    assert acl(d, "denials").stderr.count("earlier Zooid release") == 2
-    assert acl(d, "check", "/b", "--as", "world:anyone", "--operation", "read", check=False).stdout.count("denied by the rule at /b") == 1
+    assert "earlier Zooid release" not in acl(d, "denials").stderr
+    assert "denied by the rule at /b" in acl(d, "check", "/b", "--as", "world:anyone", "--operation", "read", check=False).stdout

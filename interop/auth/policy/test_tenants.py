@@ -19,7 +19,7 @@ from harness.hosts.deployment import CONF, CONFIG, DATA
 from harness.hosts.writer import PARENT, SessionWriter
 from harness.server import ZOOID
 
-from .test_policy import APP, LOGIN, http_get, release_has_policy, released, restart, status, wipe
+from .test_policy import APP, LOGIN, http_get, released, restart, status, wipe
 
 pytestmark = pytest.mark.namespaces
 full = pytest.mark.full
@@ -64,10 +64,6 @@ def refusal(d, *args, input=None):
     result = d.zooid(*args, check=False, input=input)
     assert result.returncode == 1, result
     return result.stderr
-
-
-def release_has_subtree_acls():
-    return "subtree-acl" in subprocess.check_output([released(), "help"], text=True)
 
 
 def test_a_trial_counts_what_the_rule_then_denies(deploy):
@@ -283,7 +279,7 @@ def test_a_java_member_blocks_new_rules_and_is_reported_later(folder):
 
 
 @pytest.mark.slow
-def test_the_release_enforces_a_rule_or_is_reported_and_returns_once_all_is_undone(deploy):
+def test_the_release_enforces_a_rule_until_it_is_removed(deploy):
     d = deploy(login=APP)
     host = d.hosts[3]
     connect(host, APP).create("/billing")
@@ -293,12 +289,8 @@ def test_the_release_enforces_a_rule_or_is_reported_and_returns_once_all_is_undo
     d.zooid("user", "passwd", APP[0], "--keep-old", input="new")
     host.stop()
     host.start([released(), "serve", "--config", CONFIG])
-    if release_has_subtree_acls():
-        eventually(lambda: may_read(host, "/billing", APP) and status(d).startswith("Healthy"), lambda: status(d))
-    else:
-        eventually(lambda: "cannot enforce the subtree ACLs" in status(d), lambda: status(d))
-    # 0.1.2 refuses clients instead. 0.1.1 does not read the policy, so it ignores the rule, as docs/reference/upgrades.md warns.
-    assert bool(may_read(host, "/billing")) == (not release_has_policy())
+    eventually(lambda: may_read(host, "/billing", APP) and status(d).startswith("Healthy"), lambda: status(d))
+    assert not may_read(host, "/billing")
     d.zooid("subtree-acl", "remove", "/billing")
     restart(d, host, is_old=True)
     eventually(lambda: may_read(host, "/billing", (APP[0], "new")), lambda: status(d))

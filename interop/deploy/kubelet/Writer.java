@@ -17,7 +17,7 @@ public class Writer {
 
     public static void main(String[] args) throws Exception {
         CuratorFramework client = CuratorFrameworkFactory.builder().connectString(args[0])
-                .retryPolicy(new RetryForever(WRITE_INTERVAL_MS)).ensembleTracker(Boolean.getBoolean("ensembleTracker")).build();
+                .retryPolicy(new RetryForever(WRITE_INTERVAL_MS)).build();
         client.getConnectionStateListenable().addListener((ignored, state) -> require(state != ConnectionState.LOST, "lost the session"));
         client.start();
         String root = client.create().withMode(CreateMode.PERSISTENT_SEQUENTIAL).forPath("/writer-");

@@ -149,16 +149,14 @@ class Release:
         return {"ca.crt": (folder / "ca.pem").read_text(), "tls-combined.pem": (folder / f"{SERVICE}.pem").read_text()}
 
     @contextlib.contextmanager
-    def writing(
-        self, tls: bool = False, login: tuple[str, str] | None = None, tracks_ensemble: bool = True, outside: bool = True
-    ) -> Iterator[None]:
+    def writing(self, tls: bool = False, login: tuple[str, str] | None = None) -> Iterator[None]:
         """Runs Curator against the service, and fails if it loses a write or its session.
 
-        A client `outside` the cluster resolves only the service's name."""
+        The client is outside the cluster, and resolves only the service's name."""
         writer = Process(tempfile.mkdtemp(dir=self.folder, prefix="writer-"))
         hosts, jaas = Path(writer.folder, "hosts"), Path(writer.folder, "jaas.conf")
         hosts.write_text(f"{get('service', 'zk')['spec']['clusterIP']} {SERVICE}\n127.0.0.1 localhost\n")
-        flags = [f"-Djdk.net.hosts.file={hosts}"] * outside + [f"-DensembleTracker={tracks_ensemble}"]
+        flags = [f"-Djdk.net.hosts.file={hosts}"]
         if tls:
             flags += ["-Dzookeeper.client.secure=true", "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
                       f"-Dzookeeper.ssl.keyStore.location={self.folder}/ca/app.pem",

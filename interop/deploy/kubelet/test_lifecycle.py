@@ -30,25 +30,18 @@ def test_upgrade_from_the_last_release(release, folder, fails):
     release.install(chart=f"{folder}/deploy/chart")
     release.await_members(3)
     assert RELEASED_VERSION in zooid("zk-0", "--version")
-    # That release sends Curator to the pods' names.
-    with release.writing(outside=False):
-        with pytest.raises(Failure, match="cannot remove members"):
-            release.scale(1, "helm")
+    with release.writing():
         if fails:
             with release.failing("zk-1", restart=False):
                 release.upgrade()
                 poll(lambda: restarts("zk-1") >= 2, "the rollout halts at zk-1")
                 assert versions() == [RELEASED_VERSION, *[release.node.version] * 2]
-                assert release.membership().count(":2181") == 3
                 with pytest.raises(Failure, match="would lose the quorum.*zk-1"):
                     release.upgrade(logLevel="debug")
         else:
             release.upgrade()
         release.await_members(3)
-        poll(lambda: ";" not in release.membership(), "the client ports leave the membership")
         assert release.node.version in zooid("zk-0", "--version")
-    # After a rollback, the members list the pods' client addresses again, so the chart reference requires this setting.
-    with release.writing(tracks_ensemble=fails):
         if fails:
             release.scale(1)
             release.await_members(1)

@@ -1,7 +1,4 @@
-"""Servers on small volumes: early snapshots and purges, the disk alarm, and `zooid purge --compact`.
-
-`ZOOID_RELEASED=BINARY interop/run capacity -m slow` lets release 0.1.0 fill the disks. Later ones purge in time.
-"""
+"""Servers on small volumes: early snapshots and purges, the disk alarm, and `zooid purge --compact`."""
 
 import contextlib
 import os
@@ -12,7 +9,7 @@ from pathlib import Path
 import pytest
 from harness import network, wire
 from harness.ensemble import Ensemble
-from harness.expect import eventually, require
+from harness.expect import eventually
 from harness.plugin import full
 from harness.server import AGAINST_JAVA, ZOOID, Server
 from harness.volumes import MIB, Volume
@@ -45,11 +42,11 @@ def mount(folder):
 
 
 @contextlib.contextmanager
-def running(count, folder, mount, binary=ZOOID, mib=VOLUME_MIB):
+def running(count, folder, mount, mib=VOLUME_MIB):
     """Yields one standalone server or the members of an ensemble, each on its own `volume`."""
 
     def setup(server):
-        server.volume, server.binary = mount(server.data, mib), binary
+        server.volume = mount(server.data, mib)
         return server
 
     if count == 1:
@@ -305,29 +302,3 @@ def test_an_interrupted_compaction_blocks_the_start_and_resumes(folder, mount):
     assert run(command).returncode == 0
     with server:
         assert server.read("/n7") == VALUE
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("count", [1, 3])
-@pytest.mark.parametrize("has_reserve", [True, False])
-def test_disks_that_a_released_version_filled(count, has_reserve, folder, mount):
-    released = os.environ.get("ZOOID_RELEASED", "")
-    require(os.path.isfile(released), "set ZOOID_RELEASED to the absolute path of a released zooid binary")
-    with running(count, folder, mount, released) as servers:
-        client, acknowledged = servers[-1].client(), 0
-        with pytest.raises(wire.Gone):
-            for _ in range(20_000):
-                client.set("/", VALUE)
-                acknowledged += 1
-        for server in servers:
-            server.kill()
-            server.binary = ZOOID
-            if not has_reserve:
-                assert "is full" in refused_start(without_reserve(server))
-                assert run(compact_command(server, folder)).returncode == 0
-        restart(servers)
-        client = servers[0].client()
-        assert client.read("/")[1]["version"] - acknowledged in (0, 1)
-        eventually(lambda: all(server.volume.free() > 32 * MIB for server in servers), "the disks have room")
-        eventually(lambda: accepted(client.set, "/", VALUE), "writes continue")
-        overwrite(client, VOLUME_MIB)

@@ -25,31 +25,15 @@ pub(super) struct ReleasePart {
     pub(super) arguments: Vec<String>,
 }
 
-/// An earlier release, and the suites that have tests with it.
-struct Release {
-    version: &'static str,
-    commit: &'static str,
-    suites: &'static [&'static str],
-}
+/// The only earlier release that the tests run, because an upgrade and a rollback span one release.
+const PREVIOUS_VERSION: &str = "0.1.4";
+const PREVIOUS_COMMIT: &str = "f416be3581699b3fec2f1024c6cb1604a3f450fd";
 
-/// The previous release comes first.
-#[rustfmt::skip]
-const RELEASES: &[Release] = &[
-    Release { version: "0.1.3", commit: "b48404177589c00c1527bd8daa19545a1be72dbb",
-        suites: &["repair", "availability", "policy", "backup", "ensemble", "soak"] },
-    // The last release without subtree ACLs.
-    Release { version: "0.1.2", commit: "4c5ed80190a90863bc482fcf1800bae638a28bde",
-        suites: &["repair", "availability", "policy", "backup"] },
-    // The last release without a replicated policy. The kubelet suite upgrades its chart.
-    Release { version: "0.1.1", commit: "965cb20fdac0e06a53d6eae6f115740aa3150422",
-        suites: &["repair", "availability", "policy", "backup"] },
-    // Later releases purge in time, so they cannot fill a disk.
-    Release { version: "0.1.0", commit: "457aac33c0597ccfaf340d384c60db2c7d20134d",
-        suites: &["capacity"] },
-];
+/// The suites whose slow tests all use the previous release.
+const UPGRADE_SUITES: [&str; 4] = ["repair", "policy", "ensemble", "soak"];
 
-/// The suites that have slow tests with and without an earlier release. The former have `release` in their names.
-const SHARED_WITH_EXTENDED: [&str; 3] = ["availability", "backup", "capacity"];
+/// The suites that have slow tests with and without the previous release. The former have `release` in their names.
+const SHARED_WITH_EXTENDED: [&str; 2] = ["availability", "backup"];
 
 const MINUTE: u64 = 60;
 
@@ -83,9 +67,8 @@ const COMMANDS: &[Part] = &[
 /// `directory` holds the files that they build, and `seed` is added to their seeds.
 pub(super) fn parts(directory: &Path, seed: u64) -> Vec<ReleasePart> {
     let catalog = Catalog { directory, seed };
-    let (previous, older) = (&RELEASES[0], &RELEASES[1..]);
     let mut parts = full();
-    parts.extend(catalog.released(previous));
+    parts.extend(catalog.released());
     parts.extend(zookeeper_310());
     parts.extend(catalog.simulations());
     parts.extend(catalog.soak());
@@ -94,7 +77,6 @@ pub(super) fn parts(directory: &Path, seed: u64) -> Vec<ReleasePart> {
     parts.extend(catalog.packages());
     parts.extend(systems());
     parts.extend(catalog.extended());
-    parts.extend(older.iter().flat_map(|release| catalog.released(release)));
     parts.extend([catalog.kubelet(), catalog.reproducible()]);
     parts
 }
@@ -112,7 +94,6 @@ fn full() -> Vec<ReleasePart> {
                 parts.push(part.alone());
             }
             "simulation" => parts.extend(part.split(&["random_faults", "protocol", "storage"])),
-            "replay" => parts.extend(part.split(&["0.1.1", "0.1.2"])),
             _ => parts.push(part),
         }
     }
@@ -124,14 +105,12 @@ fn full_estimate_s(base: &Part) -> u64 {
     match base.name {
         "build" => 16 * MINUTE,
         "simulation" => 28 * MINUTE,
-        "replay" => 15 * MINUTE,
         "health" => 22 * MINUTE,
         "members" | "soak" => 13 * MINUTE,
-        "availability" | "policy" | "unit" => 7 * MINUTE,
+        "availability" | "policy" | "replay" | "unit" => 7 * MINUTE,
         "capacity" | "fuzz" | "macos" | "matrix" | "packages" | "partitions" | "repair" => {
             5 * MINUTE
         }
-        "interface" => 3 * MINUTE,
         "tidy" => MINUTE / 2,
         _ => 3 * u64::from(base.budget_s),
     }
@@ -167,20 +146,16 @@ struct Catalog<'a> {
 }
 
 impl Catalog<'_> {
-    fn released(&self, release: &Release) -> Vec<ReleasePart> {
-        let Release {
-            version, commit, ..
-        } = *release;
-        let group = format!("zooid-{version}");
+    fn released(&self) -> Vec<ReleasePart> {
+        let group = previous_group();
         let build = command(&format!("{group}/build"), "build-released", 15);
-        let mut parts = vec![build.args(&[version, commit, &self.path(&group)])];
-        for suite in release.suites {
+        let slow = |suite| {
             let part = in_group(&group, suite).minutes(3);
-            let part = self.with_release(part, version).args(&["-m", "slow"]);
-            // The slow tests that `extended` does not run all use the previous release, whatever their names.
-            let takes_all = version == RELEASES[0].version && !SHARED_WITH_EXTENDED.contains(suite);
-            parts.push(part.args(if takes_all { &[] } else { &["-k", "release"] }));
-        }
+            self.with_release(part).args(&["-m", "slow"])
+        };
+        let mut parts = vec![build.args(&[PREVIOUS_VERSION, PREVIOUS_COMMIT, &self.path(&group)])];
+        parts.extend(UPGRADE_SUITES.map(slow));
+        parts.extend(SHARED_WITH_EXTENDED.map(|suite| slow(suite).args(&["-k", "release"])));
         parts
     }
 
@@ -207,7 +182,7 @@ impl Catalog<'_> {
         [1, 2, 3].map(|number| {
             let name = format!("soak/{number}");
             let part = ReleasePart::new(&name, find("soak"), 21 * MINUTE).alone();
-            self.with_release(part, RELEASES[0].version)
+            self.with_release(part)
                 .args(&["seeds", "--minutes", "20", "--jobs", "4"])
                 .args(&["--seed", &self.first_seed(number)])
                 .args(&["--logs", &self.path(&format!("logs/{name}"))])
@@ -274,7 +249,7 @@ impl Catalog<'_> {
             matching("availability", 15, "not release and not test_endurance"),
             matching("availability", 20, "not release and test_endurance").variant("endurance"),
             matching("backup", 10, "not release"),
-            matching("capacity", 10, "not release"),
+            slow("capacity", 10),
             slow("chart", 5),
             slow("clickhouse", 3),
             slow("containers", 8),
@@ -299,7 +274,7 @@ impl Catalog<'_> {
                 .env("POINTS", "100000"),
             part("link-kafka", 5).env("KAFKA_VERSION", "4.1.1"),
             part("kazoo-upstream", 8),
-            self.with_release(part("habits", 20), RELEASES[0].version),
+            self.with_release(part("habits", 20)),
         ];
         parts.extend([1, 2, 3, 4].map(|number| {
             slow("disasters", 9)
@@ -311,11 +286,11 @@ impl Catalog<'_> {
     }
 
     fn kubelet(&self) -> ReleasePart {
-        self.with_release(in_group("kubelet", "kubelet").minutes(30), "0.1.1")
+        self.with_release(in_group("kubelet", "kubelet").minutes(30))
     }
 
-    fn with_release(&self, part: ReleasePart, version: &str) -> ReleasePart {
-        let group = format!("zooid-{version}");
+    fn with_release(&self, part: ReleasePart) -> ReleasePart {
+        let group = previous_group();
         part.env("ZOOID_RELEASED", self.path(&group))
             .needs(&format!("{group}/build"))
     }
@@ -345,6 +320,11 @@ const STATIC_BINARY: &str = "shipped/static/bin/zooid";
 pub(super) fn find(name: &str) -> &'static Part {
     let found = PARTS.iter().chain(COMMANDS).find(|base| base.name == name);
     found.expect("the catalog names only known parts")
+}
+
+/// The group of the upgrade tests, and the file name of the previous release's binary.
+fn previous_group() -> String {
+    format!("zooid-{PREVIOUS_VERSION}")
 }
 
 /// The full run of a part.
