@@ -16,13 +16,15 @@ from harness.access_rules import public_password
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.process import kill_all
 from harness.server import REPO, ZOOID, Server
+from storage.backup.tool import newest_checkpoint
 
 # The files contain this path and fixed ports.
 pytestmark = [pytest.mark.namespaces, pytest.mark.usefixtures("bridge")]
 ROOT = Path("/dev/shm/zooid")
-RELEASES = ["0.1.1", "0.1.2", "0.1.3"]
+RELEASES = ["0.1.1", "0.1.2", "0.1.3", "0.1.4"]
 since_0_1_2 = pytest.mark.parametrize("files", RELEASES[1:], indirect=True)
 since_0_1_3 = pytest.mark.parametrize("files", RELEASES[2:], indirect=True)
+since_0_1_4 = pytest.mark.parametrize("files", RELEASES[3:], indirect=True)
 
 RULES = {"ip:127.0.0.7": "block", "digest:batch": "rate=100", "quotas": "enforce"}
 NO_AUTH, QUOTA_EXCEEDED = -102, -125
@@ -246,7 +248,7 @@ def test_fingerprint_tells_an_edit_from_an_overridden_line(line, in_force):
 def test_backup_continues_and_keeps_its_gap():
     def checkpoint():
         [mark] = ROOT.glob("gap-backup/archive-1/*/mark")
-        return json.loads(mark.read_text())
+        return newest_checkpoint(f"{ROOT}/gap-backup") or json.loads(mark.read_text())
 
     recorded = checkpoint()
     start("gap").wait_ready().client().create("/later")
@@ -254,3 +256,37 @@ def test_backup_continues_and_keeps_its_gap():
     same(checkpoint()["contents_1"]["gaps"], recorded["contents_1"]["gaps"])
     same([len(one["gaps"]) for one in json.loads(zooid("backup list --backup gap-backup --json"))["timelines"]], [1])
     eventually(lambda: "in a gap" in execute("status --config gap/zoo.cfg --admin-port 0").stdout, "status reports the gap")
+
+
+@since_0_1_4
+def test_checkpoint_in_format_2_is_read_without_the_mark():
+    [mark] = ROOT.glob("gap-backup/archive-1/*/mark")
+    mark.unlink()
+    [timeline] = json.loads(zooid("backup list --backup gap-backup --json"))["timelines"]
+    same(timeline["mark"]["zxid"], newest_checkpoint(f"{ROOT}/gap-backup")["zxid"])
+
+
+@since_0_1_4
+def test_pending_edit_stays_on_its_member_and_can_be_undone():
+    def timeouts():
+        return [server.wait_ready().client(timeout_ms=600_000).timeout_ms for server in servers]
+
+    servers = [start(f"canary-{number}", number) for number in (1, 2)]
+    same(timeouts(), [55_000, 50_000])
+    config = ROOT / "canary-1/zoo.cfg"
+    config.write_text(config.read_text().replace("maxSessionTimeout=55000", "maxSessionTimeout=45000"))
+    zooid("reload --local --config canary-1/zoo.cfg")
+    same(timeouts(), [50_000, 50_000])
+
+
+@since_0_1_4
+def test_rule_file_matches_the_stored_rules():
+    start("tenants").wait_ready()
+    assert zooid("subtree-acl apply tenants.acls --prune --config tenants/zoo.cfg").startswith("Nothing to do")
+
+
+@since_0_1_4
+def test_session_history_has_the_cause():
+    start("tenants").wait_ready()
+    session = (ROOT / "tenants.closed").read_text().strip()
+    same(json.loads(zooid(f"session show {session} --json --config tenants/zoo.cfg"))["cause"], "closed_by_administrator")
