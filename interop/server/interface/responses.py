@@ -19,6 +19,7 @@ READS = """
 /v1/nodes/app/binary /v1/nodes/missing /v1/children/app?stat=true&limit=1 /v1/children/app /v1/acl/app /v1/members
 /v1/elections /v1/sessions /v1/sessions/{session} /v1/recipes /v1/history/app/text /v1/links /v1/backups
 /v1/changes?from=state&prefix=/app /v1/metrics/history /v1/members?traffic=true /v1/subtree-acl?path=/app/text /v1/replay?path=/app/text
+/v1/sessions/{session}/history
 """.split()
 ALIASES = """
 conf config cons crst env envi gtmk icfg isro lead lsnp mntr obsr orst srst srvr stat stmk sysp wchc wchp wchs
@@ -78,6 +79,8 @@ admin list --data-dir {member}
 limit list --data-dir {member}
 member list --data-dir {member}
 session list --data-dir {member}
+session list --ended --data-dir {member}
+session show {session} --data-dir {member}
 rebalance --dry-run --data-dir {member}
 transfer-leader {leader} --data-dir {member}
 check-config {config}
@@ -91,6 +94,8 @@ user remove billing --data-dir {member}
 member add 127.0.0.1:1:2;3 --dry-run --data-dir {member}
 subtree-acl set /group ip:10.0.0.7:cdrwa --trial --data-dir {data}
 subtree-acl list --data-dir {data}
+subtree-acl check /group --as ip:10.0.0.7 --data-dir {data}
+subtree-acl denials --data-dir {data}
 subtree-acl remove /group --data-dir {data}
 """.strip().splitlines()
 SHELL_COMMANDS = """
@@ -202,7 +207,8 @@ class CommandJson(Shapes):
         server = deployment.standalone
         values = {"server": server.connect_string, "http": f"127.0.0.1:{server.admin_port}", "data": server.data,
                   "ensemble": deployment.leader.connect_string, "out": deployment.folder,
-                  "member": deployment.leader.data, "leader": deployment.leader.sid, "config": deployment.leader.config}
+                  "member": deployment.leader.data, "leader": deployment.leader.sid, "config": deployment.leader.config,
+                  "session": hex(deployment.sessions[deployment.leader].id)}
         contexts = {"ZOOID_CONTEXT_FILE": str(deployment.folder / "contexts")}
         output(ZOOID, "context", "add", "test", "--server", server.connect_string, env=contexts)
         for command in COMMANDS + [f"cli -server {{server}} {command}" for command in SHELL_COMMANDS]:
