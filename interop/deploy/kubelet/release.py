@@ -176,6 +176,5 @@ class Release:
         await_write()
         writer.child.communicate(b"\n", timeout=ROLLOUT_TIMEOUT_S)
         require(writer.child.returncode == 0, writer.log_tail)
-        if outside:
-            same(set(re.findall(r"wrote \d+ to (\S+)", writer.log())), {server}, "Curator's connect strings")
+        same(set(re.findall(r"wrote \d+ to (\S+)", writer.log())), {server}, "Curator's connect strings")
         note(re.findall(r"verified \d+ writes", writer.log())[0])
