@@ -1,6 +1,7 @@
-"""Every release has a record that only its own binary has written."""
+"""Every release since 0.1.4 has a record that only its own binary has written."""
 
 import re
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -10,8 +11,10 @@ from harness.server import REPO
 
 from . import scenario
 
-# The first section is that of the next release, and the records begin after 0.1.0.
-RELEASES = set(re.findall(r"^## (\d\S+)", Path(REPO, "CHANGELOG.md").read_text(), re.M)[1:]) - {"0.1.0"}
+CURRENT = tomllib.loads(Path(REPO, "Cargo.toml").read_text())["workspace"]["package"]["version"]
+# The newest section comes first. The current version is recorded after its release.
+SECTIONS = re.findall(r"^## (\d\S+)", Path(REPO, "CHANGELOG.md").read_text(), re.M)
+RELEASES = set(SECTIONS[: SECTIONS.index("0.1.4") + 1]) - {CURRENT}
 assert RELEASES
 
 

@@ -11,8 +11,8 @@ pytestmark = pytest.mark.namespaces
 
 SCENARIOS = {name: steps for name, steps in scenario.load_all().items() if not all(step.value("skip") for step in steps)}
 SAMPLE = {
-    "0.1.1/guide-deploy", "0.1.1/script-members", "0.1.1/script-data", "0.1.2/help-files",
-    "0.1.3/help-administration", "0.1.3/help-subtree-acls", "0.1.3/script-status",
+    "0.1.4/guide-deploy", "0.1.4/help-administration", "0.1.4/help-files", "0.1.4/help-subtree-acls",
+    "0.1.4/script-data", "0.1.4/script-members", "0.1.4/script-status",
 }
 assert SAMPLE <= SCENARIOS.keys()
 
@@ -43,5 +43,5 @@ $ true
 > true
   mode: paste
 """)
-    found = [text.splitlines()[0].partition("`: ")[2] for text in replay("0.1.1/none", steps)]
+    found = [text.splitlines()[0].partition("`: ")[2] for text in replay("0.1.4/none", steps)]
     assert found == ["exit code 3, not 0", "no output matches '^2$'; no JSON key .changed string", "failures ['line 2 exits with 1'], not []"]
