@@ -15,6 +15,9 @@ pub(crate) struct QuorumReport {
     pub(crate) full_disks: BTreeSet<i64>,
     /// The size of the largest tree that each voter has room for, if it has a limit.
     pub(crate) tree_limits: BTreeMap<i64, u64>,
+    /// From a leader: the Java members that it does not synchronise, because a subtree ACL is enforced.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) excluded: BTreeSet<i64>,
 }
 
 /// The JSON form of a [`MemberView`].
@@ -48,6 +51,7 @@ impl QuorumReport {
             members: view.members.iter().map(member).collect(),
             full_disks: full.map(|(id, _)| *id).collect(),
             tree_limits: limits.filter(|(_, limit)| *limit < u64::MAX).collect(),
+            excluded: view.excluded.clone(),
         }
     }
 }

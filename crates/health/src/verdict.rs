@@ -341,7 +341,9 @@ fn absent_members(
         {
             continue;
         }
-        if member.wait().is_some() {
+        if let Some(finding) = excluded_member(survey, member.id, member.name()) {
+            findings.push(finding);
+        } else if member.wait().is_some() {
             findings.extend(integrity::own_reason(survey, integrity, member));
         } else if let Some(failure) = integrity::unexplained_failure(integrity, member) {
             let absence = Absence::of(survey, member.id, verdict.presence);
@@ -364,6 +366,10 @@ fn absent_members(
         if integrity.fault_of(Some(*id), None).is_some() {
             continue;
         }
+        if let Some(finding) = excluded_member(survey, Some(*id), format!("server.{id}")) {
+            findings.push(finding);
+            continue;
+        }
         let failure = ProbeFailure::Unknown("its client address is unknown".to_owned());
         let absence = Absence::of(survey, Some(*id), verdict.presence);
         let mut finding = failed_member(format!("server.{id}"), &failure, absence, quorum);
@@ -384,6 +390,20 @@ false => "name its client port in its server.N line, or pass its host:port to th
         findings.push(finding);
     }
     findings
+}
+
+/// Explains the absence of a member that the leader refuses.
+fn excluded_member(survey: &Survey, id: Option<i64>, name: String) -> Option<Finding> {
+    let quorum = survey.leader_report()?.quorum.as_ref()?;
+    quorum.excluded.contains(&id?).then(|| {
+        Finding::new(
+            Level::Blocker,
+            name,
+            "runs Apache ZooKeeper, which cannot enforce the subtree ACLs, so the leader does not synchronise it",
+            "run Zooid on it. To roll back instead, give the nodes ACLs of their own, and run \
+             `zooid subtree-acl remove` for each rule",
+        )
+    })
 }
 
 /// Returns the findings about the quorum, roles and replication of a single ensemble.

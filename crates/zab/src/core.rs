@@ -1,5 +1,6 @@
 //! The state that all roles share: time, effects, storage, elections and configurations.
 
+mod java_members;
 mod repair;
 
 use std::collections::VecDeque;
@@ -24,6 +25,7 @@ use crate::reconfig;
 use crate::repair::RepairState;
 use crate::status::LeaderMeasurement;
 use crate::store::Store;
+pub(crate) use java_members::JAVA_REFUSAL;
 
 /// Bounds the samples that accumulate if the driver never collects them.
 const MAX_SAMPLES: usize = 4096;
@@ -60,6 +62,8 @@ pub(crate) struct PeerContext {
     pub(crate) headroom: HeadroomReport,
     /// For the data report.
     pub(crate) policy_version: i64,
+    /// Whether the state has a subtree ACL that is not on trial.
+    pub(crate) enforces_subtree_acls: bool,
     /// Election events that the peer has not handled yet.
     pub(crate) events: VecDeque<ElectionEvent>,
     /// The active configuration.
@@ -145,6 +149,7 @@ impl PeerContext {
             repair: RepairState::default(),
             headroom: HeadroomReport::default(),
             policy_version: 0,
+            enforces_subtree_acls: false,
             events: VecDeque::new(),
             committed,
             proposed_config,

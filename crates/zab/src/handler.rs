@@ -98,6 +98,8 @@ pub(crate) struct LearnerHandler {
     pub(crate) acked: i64,
     /// The zxid of the last LOGGED that it was sent, or `None` if it has asked for none.
     pub(crate) announced_logged: Option<i64>,
+    /// Whether it has sent REQUEST_LOGGED, which acknowledges its log.
+    pub(crate) has_acknowledged_log: bool,
     /// The last confirmation round that the learner has answered.
     pub(crate) answered_round: i64,
     /// `Some` if the learner keeps session deadlines, which it shows by sending its own.
@@ -129,6 +131,7 @@ impl LearnerHandler {
             early_ack: None,
             acked: 0,
             announced_logged: None,
+            has_acknowledged_log: false,
             answered_round: 0,
             deadline_receiver: None,
             deadlines: None,

@@ -1,5 +1,6 @@
 //! The leader's side of discovery, synchronisation and broadcast.
 
+mod admission;
 mod conditional_commit;
 mod confirmations;
 mod deadlines;
@@ -86,6 +87,10 @@ pub(crate) struct Leader {
     accepted: Option<Durable<i64>>,
     current_epoch_write: Option<PendingWrite<i64>>,
     handlers: LearnerHandlers,
+    /// Set while [`Leader::admit_learners`] has left a learner waiting.
+    has_waiting_learners: bool,
+    /// The last LOGGED that each follower was sent in this term, on any connection.
+    announced_logged: BTreeMap<Sid, i64>,
     last_proposed: i64,
     /// The last proposal for which the leader has counted its own acknowledgement.
     own_acked: i64,
@@ -142,6 +147,8 @@ impl Leader {
             accepted: None,
             current_epoch_write: None,
             handlers: LearnerHandlers::new(core),
+            has_waiting_learners: false,
+            announced_logged: BTreeMap::new(),
             last_proposed: position,
             last_identities: Arc::new([]),
             own_acked: position,
@@ -268,17 +275,7 @@ impl Leader {
         self.current_epoch_write = Some(core.store.enter_epoch(e, &mut core.out));
         // These learners sent ACKEPOCH before the quorum was complete. Synchronising them earlier
         // could have truncated committed transactions.
-        let awaiting_sync: Vec<(ConnId, i64)> = self
-            .handlers
-            .iter()
-            .filter_map(|(conn, handler)| match handler.stage {
-                Stage::AwaitingSync { position } => Some((conn, position)),
-                _ => None,
-            })
-            .collect();
-        for (conn, position) in awaiting_sync {
-            self.synchronize(conn, position, core);
-        }
+        self.admit_learners(core);
     }
 
     /// Sends a learner the committed transactions that it is missing, NEWLEADER and the outstanding
@@ -364,9 +361,7 @@ impl Leader {
             "LEADING: established, a quorum of followers is synchronised"
         );
         // Learners that acknowledged NEWLEADER ahead of the quorum have been waiting for this.
-        for conn in self.handlers.select(|one| one.stage == Stage::Synced) {
-            self.send_up_to_date(conn, core);
-        }
+        self.admit_learners(core);
     }
 
     /// Sends UPTODATE, which allows the learner to serve clients. The leader must be established.
@@ -488,6 +483,9 @@ impl Leader {
                 .pop_front()
                 .expect("the queue is not empty");
             self.commit(head, core);
+        }
+        if self.has_waiting_learners {
+            self.admit_learners(core);
         }
         // A committed reconfiguration can shrink the quorum of the round in flight.
         self.advance_rounds(core);
@@ -661,6 +659,9 @@ impl Leader {
         self.close_timed_out(core);
         self.recheck_quorums(core);
         self.require_possible_quorum(core);
+        if self.has_waiting_learners {
+            self.admit_learners(core);
+        }
         if self.phase != Phase::Broadcast {
             // A learner that is ready waits for the slower ones only while it receives packets.
             if !core.model.has(JavaQuirk::SilentDuringSync) {
@@ -678,6 +679,7 @@ impl Leader {
             );
             return;
         }
+        self.disconnect_java_learners(core);
         // This corrects the clock of a follower that was paused.
         self.change_deadlines(Vec::new(), core);
         self.handlers.ping(self.last_proposed, core);
@@ -816,8 +818,7 @@ impl LearnerMaster for Leader {
         if self.phase > Phase::AwaitingAckEpoch {
             // A quorum has already confirmed the leader's history. Whatever a late learner has
             // beyond it was never committed and may be truncated.
-            self.synchronize(conn, position, core);
-            return;
+            return self.admit_learners(core);
         }
         self.answered.insert(sid);
         // An ACKEPOCH without an epoch is not a promise. The learner accepted this epoch earlier,
@@ -886,7 +887,7 @@ impl LearnerMaster for Leader {
         }
         self.newleader_acks.add(sid);
         if self.phase == Phase::Broadcast {
-            self.send_up_to_date(conn, core);
+            self.confirm_up_to_date(conn, core);
             // The early ACKs counted above may have completed the quorum of a proposal.
             self.try_commit(core);
         } else {

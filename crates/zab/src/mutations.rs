@@ -113,6 +113,8 @@ pub enum PeerSafeguard {
     LoggedAwaitsReconfig,
     /// A follower that uses LOGGED acknowledges its log before it is synchronised again.
     RejoinAcknowledges,
+    /// A follower that returns without that ACK is synchronised only once its LOGGED proposals are committed.
+    SyncAwaitsDecided,
     /// LOGGED does not overtake the answer to an earlier `sync` or revalidation.
     LoggedAfterAnswers,
     /// A leader's barrier waits for all earlier proposals.

@@ -54,6 +54,8 @@ pub struct Member {
     is_snapshot_discarded: bool,
     /// Whether the last digest that was passed to the peer differed from the log's.
     has_digest_mismatch: bool,
+    /// The generation of the subtree ACLs that the peer was last told about.
+    subtree_acl_generation: u64,
     failover: FailoverState,
     measure: MemberTimers,
 }
@@ -128,6 +130,7 @@ impl Member {
             stopping: false,
             is_snapshot_discarded: false,
             has_digest_mismatch: false,
+            subtree_acl_generation: 0,
             measure: MemberTimers::new(now),
         };
         member.write_config(now);
@@ -429,11 +432,23 @@ impl Member {
                 )
                 && !self.end_drain(now)
             {
+                self.report_subtree_acls();
                 self.shared.feed.logged(self.peer.logged());
                 self.measure.flush(&self.shared);
                 self.shared.ensemble.record_all(&self.peer.take_samples());
                 return None;
             }
+        }
+    }
+
+    /// Tells the peer whether a subtree ACL is enforced, if the rules have changed.
+    #[inline]
+    fn report_subtree_acls(&mut self) {
+        let acls = &self.shared.subtree_acls;
+        let generation = acls.generation();
+        if std::mem::replace(&mut self.subtree_acl_generation, generation) != generation {
+            let is_enforced = (acls.get()).is_some_and(|it| it.rules().any(|rule| !rule.is_trial));
+            self.peer.set_enforces_subtree_acls(is_enforced);
         }
     }
 

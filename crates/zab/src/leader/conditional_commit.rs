@@ -5,9 +5,10 @@ use zooid_proto::zxid::epoch;
 use super::{Leader, Phase};
 use crate::conditional_commit::{self, LOGGED};
 use crate::core::PeerContext;
-use crate::handler::Stage;
-use crate::io::ConnId;
+use crate::handler::{LearnerHandler, Stage};
+use crate::io::{ConnId, Sid};
 use crate::mutations::{PeerSafeguard, without};
+use crate::repair::DataReport;
 
 impl Leader {
     /// Handles REQUEST_LOGGED.
@@ -25,6 +26,7 @@ impl Leader {
         if handler.observer || !core.fast_failover {
             return;
         }
+        handler.has_acknowledged_log = true;
         handler.announced_logged = core.offers_conditional_commit.then_some(0);
         if self.phase == Phase::Broadcast
             && epoch(logged) == self.epoch()
@@ -35,6 +37,33 @@ impl Leader {
             self.count_acks_upto(sid, logged);
             self.try_commit(core);
         }
+    }
+
+    /// Whether synchronising a learner at `position` could remove a proposal that it has applied before its commit.
+    ///
+    /// A follower that returns as Java, an observer or an observer master sends no REQUEST_LOGGED. Its position
+    /// is no ACK, because Java's log may be unsynced. A negative position requests a snapshot, and says nothing.
+    pub(super) fn may_truncate_decided(
+        &self,
+        learner: &LearnerHandler,
+        position: i64,
+        core: &PeerContext,
+    ) -> bool {
+        !learner.has_acknowledged_log
+            && (position < 0 || position > core.store.applied())
+            && self.has_uncommitted_logged(learner.sid, core)
+            && !without(PeerSafeguard::SyncAwaitsDecided)
+    }
+
+    /// Whether a recovering follower may have applied a proposal that is still uncommitted, and lost it since.
+    /// UPTODATE would end its recovery before the proposal is on its disk again.
+    pub(super) fn may_lack_decided(&self, sid: Sid, core: &PeerContext) -> bool {
+        self.has_uncommitted_logged(sid, core)
+            && (core.elections.reports.last_of(sid)).is_some_and(DataReport::is_recovering)
+    }
+
+    fn has_uncommitted_logged(&self, sid: Sid, core: &PeerContext) -> bool {
+        (self.announced_logged.get(&sid)).is_some_and(|&zxid| zxid > core.store.applied())
     }
 
     /// Tells each follower which proposals are decided as soon as its own log has them.
@@ -66,6 +95,8 @@ impl Leader {
                 || without(PeerSafeguard::LoggedNeedsQuorum)
             {
                 handler.announced_logged = Some(zxid);
+                let highest = self.announced_logged.entry(handler.sid).or_default();
+                *highest = zxid.max(*highest);
                 let bytes = conditional_commit::encode(LOGGED, zxid);
                 core.out.send_batched(conn, &bytes);
             }

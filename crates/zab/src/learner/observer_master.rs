@@ -11,7 +11,7 @@ use zooid_proto::zxid::{counter, epoch, make};
 
 use super::Learner;
 use super::forwarding::RequestOrigin;
-use crate::core::PeerContext;
+use crate::core::{JAVA_REFUSAL, PeerContext};
 use crate::handler::{LearnerHandler, Stage};
 use crate::handlers::{LearnerHandlers, LearnerMaster};
 use crate::io::{ConnId, Proposal, Sid};
@@ -117,6 +117,10 @@ impl Learner {
     }
 
     fn start_sync(&mut self, conn: ConnId, position: i64, core: &mut PeerContext) {
+        let sid = self.observers.handler_mut(conn).sid;
+        if core.ignores_subtree_acls(sid) && core.hears_zooid_quorum() {
+            return self.reject(conn, JAVA_REFUSAL, core);
+        }
         let started = self.observers.start_sync(conn, position, self.epoch, core);
         if let Err(why) = started {
             self.reject(conn, why, core);

@@ -122,6 +122,12 @@ impl Peer {
         self.core.offers_conditional_commit = is_offered;
     }
 
+    /// Sets whether the state has an enforced subtree ACL. This server then synchronises a Java learner only if
+    /// the quorum needs one.
+    pub fn set_enforces_subtree_acls(&mut self, is_enforced: bool) {
+        self.core.enforces_subtree_acls = is_enforced;
+    }
+
     /// Whether this server leads because of an operator's transfer, and therefore ignores priorities.
     pub(crate) fn is_operators_choice(&self) -> bool {
         self.core.is_operators_choice

@@ -30,6 +30,8 @@ pub struct QuorumView {
     pub awaits_disk: bool,
     /// Set if it keeps failing to join a leader.
     pub join_failure: Option<JoinFailure>,
+    /// From a leader: the Java members that it does not synchronise, because a subtree ACL is enforced.
+    pub excluded: BTreeSet<Sid>,
 }
 
 /// What one member says about itself and about the voters.
@@ -92,6 +94,9 @@ impl Peer {
             awaits_disk: matches!(status.progress, ZabState::Election | ZabState::Discovery)
                 && !core.store.is_idle(),
             join_failure: self.join_failures.persistent().cloned(),
+            excluded: established_leader(&self.state)
+                .map(|leader| leader.excluded_members(core).collect())
+                .unwrap_or_default(),
         }
     }
 

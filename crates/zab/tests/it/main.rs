@@ -10,6 +10,7 @@ mod following;
 mod foreign;
 mod hand_over;
 mod harness;
+mod java_members;
 mod leading;
 mod members;
 mod network;

@@ -367,6 +367,11 @@ impl Transition<'_> {
                 self.crash(sid);
                 self.handle(sid, Event::Start);
             }
+            Action::Fault(Fault::Swap(sid, implementation)) => {
+                self.crash(sid);
+                self.handle(sid, Event::Install(implementation));
+                self.handle(sid, Event::Start);
+            }
             Action::Fault(Fault::BreakLink(a, b)) => {
                 state.faults += 1;
                 state.network.reset(|from, to| (from, to) == (a, b));

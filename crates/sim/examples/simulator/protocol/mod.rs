@@ -31,6 +31,8 @@ const MUTATIONS: &[(PeerSafeguard, &str, Invariant)] = &[
     (ApplyAfterFlush, "two writes", Invariant::Durable),
     (LoggedNeedsQuorum, "weights", Invariant::Durable),
     (RejoinAcknowledges, "a restart and a fault", Invariant::NothingLost),
+    (SyncAwaitsDecided, "a rollback and a fault", Invariant::NothingLost),
+    (SyncAwaitsDecided, "a plain follower and a fault", Invariant::NothingLost),
     (LoggedAfterAnswers, "pipelined sync", Invariant::Ordered),
     (BarrierAwaitsProposals, "leader's barrier", Invariant::Fresh),
     (SyncNeedsQuorum, "deposed leader's sync", Invariant::Fresh),

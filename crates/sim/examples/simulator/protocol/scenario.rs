@@ -24,10 +24,20 @@ pub(super) enum Fault {
     /// The server stays down. What it has not synced is lost, as with a restart.
     Crash(Sid),
     Restart(Sid),
+    /// The server restarts as one that sends no REQUEST_LOGGED. Only a first fault can be one.
+    Swap(Sid, Implementation),
     /// The connections between two servers are reset, and can be opened again.
     BreakLink(Sid, Sid),
     /// A partition separates the server from the others until it heals. Only a first fault can be one.
     Isolate(Sid),
+}
+
+/// What a server runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Implementation {
+    Zooid,
+    WithoutFastFailover,
+    Java,
 }
 
 /// A search from a serving ensemble, which server 3 leads.
@@ -70,6 +80,15 @@ const BASE: Scenario = Scenario {
 
 const RECOVERY: &[Coverage] = &[FollowerFirst, NewLeader, Truncation];
 
+/// A follower returns as another implementation, and any second fault follows.
+const SWAP: Scenario = Scenario {
+    max_faults: 2,
+    fixed_order_from: 1,
+    max_late: 1,
+    shows: RECOVERY,
+    ..BASE
+};
+
 /// A partition isolates the leader. The others replace it after 500 ms, and it steps down after one second.
 const PARTITION: Scenario = Scenario {
     max_faults: 1,
@@ -89,6 +108,7 @@ const SHORT_PARTITION: Scenario = Scenario {
 #[rustfmt::skip]
 const SMALL: &[Scenario] = &[
     Scenario { name: "a restart and a fault", max_faults: 2, first_fault: Some(Fault::Restart(1)), fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
+    Scenario { name: "a rollback and a fault", first_fault: Some(Fault::Swap(1, Implementation::Java)), ..SWAP },
     Scenario { name: "two faults", max_faults: 2, fixed_order_from: 1, shows: RECOVERY, ..BASE },
     Scenario { name: "one fault", max_faults: 1, shows: RECOVERY, ..BASE },
     Scenario { name: "two writes", requests: &[(Write, 1), (Write, 3)], ..BASE },
@@ -106,6 +126,7 @@ const SMALL: &[Scenario] = &[
 #[rustfmt::skip]
 const LARGE: &[Scenario] = &[
     Scenario { name: "two faults and a late event", max_faults: 2, fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
+    Scenario { name: "a plain follower and a fault", first_fault: Some(Fault::Swap(1, Implementation::WithoutFastFailover)), ..SWAP },
     Scenario { name: "a fault and late events", max_faults: 1, fixed_order_from: 1, max_late: 3, shows: RECOVERY, ..BASE },
     Scenario { name: "a fault beside two writes", requests: &[(Write, 1), (Write, 2)], max_faults: 1, fixed_order_from: 1, max_late: 1, shows: RECOVERY, ..BASE },
     Scenario { name: "a fault beside a sync", requests: &[(Write, 1), (Sync, 2)], max_faults: 1, fixed_order_from: 1, shows: &[NewLeader, Answer], ..BASE },

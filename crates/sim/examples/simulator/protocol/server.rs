@@ -7,13 +7,14 @@ use zooid_proto::quorum::{PacketDecoder, kind};
 use zooid_proto::zxid::make;
 use zooid_proto::{Jute, OpCode, Writer};
 use zooid_zab::internal::{completed_barrier, request_barrier};
+use zooid_zab::java::JavaRelease;
 use zooid_zab::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerOutput,
     PeerSettings, Proposal, Role, Sid,
 };
 
 use super::checks::{Coverage, Invariant};
-use super::scenario::{Request, Scenario};
+use super::scenario::{Implementation, Request, Scenario};
 use super::storage::{Storage, decode_snapshot, encode_snapshot, request_number, transaction};
 
 pub(super) type Packet = Arc<[u8]>;
@@ -27,6 +28,8 @@ pub(super) enum Port {
 /// What can happen to a server.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Event {
+    /// The next start runs this.
+    Install(Implementation),
     Start,
     Crash,
     Tick,
@@ -84,6 +87,7 @@ pub(super) struct Summary {
 #[derive(Debug)]
 pub(super) struct Server {
     sid: Sid,
+    implementation: Implementation,
     storage: Storage,
     process: Option<Process>,
 }
@@ -105,6 +109,7 @@ impl Server {
     pub(super) fn new(sid: Sid) -> Server {
         Server {
             sid,
+            implementation: Implementation::Zooid,
             storage: Storage::new(),
             process: None,
         }
@@ -129,6 +134,7 @@ impl Server {
         match event {
             Event::Start => self.process = Some(self.start(now, scenario)),
             Event::Crash => self.process = None,
+            Event::Install(implementation) => self.implementation = *implementation,
             _ => {}
         }
         let Some(process) = &mut self.process else {
@@ -153,10 +159,14 @@ impl Server {
             ..PeerSettings::of(self.sid)
         };
         let mut options = PeerOptions::default();
-        options.fast_failover = true;
+        options.fast_failover = self.implementation == Implementation::Zooid;
         let recovered = self.storage.recover(params, scenario.membership());
+        let mut peer = Peer::with_options(recovered, &options, now);
+        if self.implementation == Implementation::Java {
+            peer.imitate(JavaRelease::V3_9);
+        }
         Process {
-            peer: Peer::with_options(recovered, &options, now),
+            peer,
             role: Role::Looking,
             applied: self.storage.history.clone(),
             last_proposed: 0,
@@ -182,7 +192,7 @@ struct Step<'a> {
 impl Step<'_> {
     fn handle(&mut self, event: &Event) {
         match *event {
-            Event::Start | Event::Crash => {}
+            Event::Install(_) | Event::Start | Event::Crash => {}
             Event::Tick => self.input(Input::Tick),
             Event::Accepted(conn, port) => {
                 self.open(conn, port);
