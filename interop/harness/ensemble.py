@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, Self
 
 from .elections import ElectionMonitor, Member
@@ -94,12 +95,20 @@ class Ensemble:
             else:
                 member.start(self.members)
 
+    def initialize(self, *members: Server) -> None:
+        """Lets empty members found an ensemble without the other voters."""
+        for member in members:
+            os.makedirs(member.data, exist_ok=True)
+            Path(member.data, "initialize").touch()
+
     def begin(self) -> Server:
         """Starts all members and returns the leader."""
         # With equal data the highest ID wins, so the last voter is part of the first quorum.
         last = self.voters[-1]
         first = [last, *self.voters[: len(self.voters) // 2]]
         elections = len(self.elections.unplanned())
+        if not any(any(Path(member.data).glob("version-2/snapshot.*")) for member in self.members):
+            self.initialize(*(member for member in first if member.kind == "z"))
         self.start(*first)
         eventually(
             lambda: all(member.alive() for member in first) and last.mode() == "leader",

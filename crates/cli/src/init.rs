@@ -81,8 +81,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<ExitCode> {
             "zooid: warning: this is one member with several names, and it tolerates no failure; separate hosts with spaces",
         ),
         1 => print_error(
-            "zooid: warning: one member tolerates no failure; `zooid member add` adds more. After that, set \
-             db.autocreate=false on this host, or it could found a second ensemble if it loses its disk",
+            "zooid: warning: one member tolerates no failure; `zooid member add` adds more",
         ),
         count if count % 2 == 0 => print_error(&format!(
             "zooid: warning: {count} members tolerate no more failures than {}; prefer an odd number",

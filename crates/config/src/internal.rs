@@ -43,9 +43,9 @@ pub fn parse_extensions(config: &crate::Config) -> crate::Extensions {
     config.parse_extensions()
 }
 
-/// Whether `db.autocreate` is `all-voters`.
+/// Whether `db.autocreate` is `all-voters`, which is the default.
 pub fn autocreates_with_all_voters(config: &crate::Config) -> bool {
-    !config.db_autocreate && config.parse_extensions().autocreates_with_all_voters
+    config.parse_extensions().autocreates_with_all_voters
 }
 
 /// Whether `session.secretPasswords` is set.

@@ -110,6 +110,7 @@ pub fn explain_data_fault(data: &MemberData) -> Option<String> {
 pub(crate) fn verdict(survey: &Survey, integrity: &Integrity) -> Vec<Finding> {
     let mut all = Vec::from_iter(waiting(survey, integrity));
     all.extend(known_loss(survey, integrity));
+    all.extend(missing_log(survey, integrity));
     all.extend(missing_space(survey));
     if all.is_empty() && waits(survey).all(|it| it.reason == WaitReason::Electing) {
         all.extend(stalled_election(survey, integrity));
@@ -135,7 +136,9 @@ pub(crate) fn own_reason(
 ) -> Option<Finding> {
     let (wait, has_quorum) = (member.wait()?, survey.has_quorum());
     let is_covered = match wait.reason {
-        WaitReason::Foreign | WaitReason::MissingCommit { .. } => true,
+        WaitReason::Foreign | WaitReason::MissingCommit { .. } | WaitReason::MissingLog { .. } => {
+            true
+        }
         WaitReason::AbsentCopy => !has_quorum,
         // Without a quorum, the reason of another member is the cause.
         WaitReason::Electing => {
@@ -270,6 +273,12 @@ fn known_loss(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     is_only_cause.then(|| ensemble_finding(&wait, survey, integrity))
 }
 
+/// Reports that the ensemble waits for the logs that Apache ZooKeeper wrote.
+fn missing_log(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
+    let wait = waits(survey).find(|it| matches!(it.reason, WaitReason::MissingLog { .. }))?;
+    (!survey.has_quorum()).then(|| ensemble_finding(wait, survey, integrity))
+}
+
 /// Reports that nobody leads, although a recovering member has heard from all voters.
 fn stalled_election(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
     let has = |state| integrity.members.iter().any(|data| data.state == state);
@@ -307,6 +316,9 @@ fn describe_fault(data: &MemberData) -> Option<String> {
         (state, _) if !state.is_fault() => return None,
         (MemberDataState::Recovering, Some("empty")) => "it started without data",
         (MemberDataState::Recovering, Some("damaged")) => "its files are missing or damaged",
+        (MemberDataState::Recovering, Some("missing_log")) => {
+            "its dataLogDir had no transaction log"
+        }
         (MemberDataState::Recovering, Some("outdated")) => {
             "its disk lacks writes that it has acknowledged"
         }

@@ -27,11 +27,16 @@ pub enum WaitReason {
         /// The last zxid of the most complete copy.
         after_zxid: i64,
     },
+    /// A voter has Java's epoch files but no log, and no intact voter has at least its snapshot.
+    MissingLog {
+        /// The last zxid of the most complete copy.
+        after_zxid: i64,
+    },
     /// It is recovering, and an absent voter may have the only copy of a write.
     AbsentCopy,
     /// It is empty, and may found an ensemble only together with all voters.
     AbsentFounder {
-        /// Whether `db.autocreate` is `all-voters`.
+        /// Whether `db.autocreate` is `all-voters`, which is the default.
         needs_initialize: bool,
         /// Whether `zooid reset` has left its marker.
         was_reset: bool,
@@ -97,13 +102,15 @@ pub struct WaitFacts {
     pub is_unlisted: bool,
     /// See [`WaitReason::MissingCommit`].
     pub missing_after_zxid: Option<i64>,
+    /// See [`WaitReason::MissingLog`].
+    pub log_missing_after_zxid: Option<i64>,
     /// The voters without which it does not vote.
     pub awaited: Vec<i64>,
     /// Whether it is empty, and knows of no other member's data.
     pub is_founding: bool,
     /// Whether it has a transaction.
     pub has_data: bool,
-    /// Whether `db.autocreate` is `all-voters`.
+    /// Whether `db.autocreate` is `all-voters`, which is the default.
     pub needs_all_voters: bool,
     /// Whether `zooid reset` has left its marker.
     pub was_reset: bool,
@@ -140,6 +147,8 @@ impl WaitFacts {
             (WaitReason::Removed, self.absent)
         } else if let Some(after_zxid) = self.missing_after_zxid {
             (WaitReason::MissingCommit { after_zxid }, BTreeMap::new())
+        } else if let Some(after_zxid) = self.log_missing_after_zxid {
+            (WaitReason::MissingLog { after_zxid }, BTreeMap::new())
         } else if self.awaits_disk {
             (WaitReason::Disk, BTreeMap::new())
         } else if !awaited.is_empty() && !self.is_founding {
@@ -184,7 +193,7 @@ pub const SENDS_NO_VOTE: &str = "its port accepts connections, but no member ans
 
 const LOGS: &str =
     "If they run, the logs on both sides name a wrong certificate, password or server ID (myid)";
-const INITIALIZE: &str = "create the file `initialize` in dataLogDir (by default, dataDir)";
+const INITIALIZE: &str = "create the file `initialize` in dataDir";
 
 impl Wait {
     /// A wait for peers whose errors are unknown.
@@ -230,6 +239,9 @@ impl Wait {
             WaitReason::MissingCommit { after_zxid } => {
                 format!("no voter has the committed writes after zxid {after_zxid:#x}, so none serves")
             }
+            WaitReason::MissingLog { after_zxid } => format!(
+                "no voter has a transaction log after zxid {after_zxid:#x}, so writes may be missing, and none serves"
+            ),
             WaitReason::AbsentCopy => format!("waiting for {peers}, which may have the only copy of acknowledged writes"),
             WaitReason::AbsentFounder { .. } => format!("has no data, and founds no ensemble without {peers}, which may have data"),
             WaitReason::Uninitialised => "reaches no member with data, and db.autocreate=false keeps it from founding an ensemble".to_owned(),
@@ -277,11 +289,12 @@ impl Wait {
             WaitReason::Removed => format!("if it is joining, repeat `zooid member add HOST`. Otherwise stop it; to add it again, first run `zooid reset -c {config}` there, which preserves a copy"),
             WaitReason::MissingCommit { after_zxid } => format!(
                 "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the loss, {}",
-                match after_zxid {
-                    0 => "stop all members, run `zooid reset -c zoo.cfg` on each, and start them",
-                    _ => "stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with --alone on an \
-                          observer), follow its plan, and start it",
-                }
+                acceptance(after_zxid)
+            ),
+            WaitReason::MissingLog { after_zxid } => format!(
+                "set dataLogDir to the directory that Apache ZooKeeper used, mount its volume, and restart each member. \
+                 To accept the data without the logs, {}",
+                acceptance(after_zxid)
             ),
             WaitReason::Disk => "if this lasts, check the disks of its dataDir and dataLogDir; the member rejoins once they respond".to_owned(),
             WaitReason::CannotFollow { needs_reset: true } => {
@@ -315,6 +328,17 @@ impl Wait {
             WaitReason::QuorumPort => format!("open that port in the firewall, and check the server.N line of {names}"),
             WaitReason::Electing => "wait; if it does not serve soon, check the reasons and logs of the other members before you restart any".to_owned(),
             WaitReason::Unknown => "run `zooid status` of the member's release".to_owned(),
+        }
+    }
+}
+
+/// Returns the steps that continue with the most complete copy, which ends at `last_zxid`.
+fn acceptance(last_zxid: i64) -> &'static str {
+    match last_zxid {
+        0 => "stop all members, run `zooid reset -c zoo.cfg` on each, and start them",
+        _ => {
+            "stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with --alone on an \
+             observer), follow its plan, and start it"
         }
     }
 }

@@ -258,8 +258,8 @@ pub(crate) fn write_member(
          syncLimit=5\n\
          reconfigEnabled=true\n\
          standaloneEnabled=false\n\
-         # Empty members found an ensemble only when all voters are present, or with the file `initialize`.\n\
-         db.autocreate=all-voters\n\
+         # An empty member founds an ensemble only with the file `initialize`, which its first start removes.\n\
+         db.autocreate=false\n\
          \n\
          # Authentication is optional for clients. `zooid user add` adds users.\n\
          authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\

@@ -114,6 +114,7 @@ impl Reset<'_> {
         }
         for (path, dir) in [
             (dirs.initialize_marker(), dirs.data_log_dir()),
+            (data_dir.join(zooid_store::layout::INITIALIZE), data_dir),
             (self.request_file(), data_dir),
         ] {
             OsFileSystem.remove(&path).on("remove", &path)?;

@@ -46,6 +46,8 @@ pub enum RecoveryCause {
     Outdated = 3,
     /// Its tree differs from that of a quorum.
     Diverged = 4,
+    /// It has been in a quorum under Java, and has no log. Nothing shows how much is missing.
+    MissingLog = 5,
 }
 
 impl RecoveryCause {
@@ -56,6 +58,7 @@ impl RecoveryCause {
             RecoveryCause::Damaged => "damaged",
             RecoveryCause::Outdated => "outdated",
             RecoveryCause::Diverged => "diverged",
+            RecoveryCause::MissingLog => "missing_log",
         }
     }
 
@@ -65,6 +68,7 @@ impl RecoveryCause {
             1 => Some(RecoveryCause::Empty),
             3 => Some(RecoveryCause::Outdated),
             4 => Some(RecoveryCause::Diverged),
+            5 => Some(RecoveryCause::MissingLog),
             // A cause from a later release still means that the data is incomplete.
             _ => Some(RecoveryCause::Damaged),
         }
@@ -151,5 +155,25 @@ impl Provenance {
                 .map(|_| Ok((from.i64()?, Position::decode(from)?)))
                 .collect::<Result<_, JuteError>>()?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_causes_keep_their_stored_numbers() {
+        for (code, name) in [
+            (1, "empty"),
+            (2, "damaged"),
+            (3, "outdated"),
+            (4, "diverged"),
+            (5, "missing_log"),
+        ] {
+            let cause = RecoveryCause::from_code(code).unwrap();
+            assert_eq!((cause as i32, cause.name()), (code, name));
+        }
+        assert_eq!(RecoveryCause::from_code(6), Some(RecoveryCause::Damaged));
     }
 }

@@ -135,6 +135,18 @@ impl DataDirs {
         self.log.join(INITIALIZE)
     }
 
+    /// Returns the markers that exist. One in `dataDir` counts too, because `dataLogDir` may have been set after it
+    /// was created.
+    pub fn initialize_markers(&self, files: &dyn FileSystem) -> Result<Vec<PathBuf>, StoreError> {
+        let mut found = Vec::new();
+        for marker in [self.initialize_marker(), self.data_dir().join(INITIALIZE)] {
+            if !found.contains(&marker) && files.stat(&marker).on("look at", &marker)?.is_some() {
+                found.push(marker);
+            }
+        }
+        Ok(found)
+    }
+
     /// Validates the directories (see [`DataDirs::check`]), creates missing ones and locks them.
     /// Every error is a configuration error (exit code 3 in Java).
     pub fn open(&self, files: &dyn FileSystem, autocreate: bool) -> Result<DirLocks, StoreError> {

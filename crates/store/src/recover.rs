@@ -359,8 +359,7 @@ impl RecoveryResult {
 /// Removes the operator's marker that allows an empty database to vote. It is obsolete once the
 /// database has data.
 pub fn remove_initialize_marker(files: &dyn FileSystem, dirs: &DataDirs) -> Result<(), StoreError> {
-    let marker = dirs.initialize_marker();
-    if files.stat(&marker).on("look at", &marker)?.is_some() {
+    for marker in dirs.initialize_markers(files)? {
         files.remove(&marker).on("remove", &marker)?;
     }
     Ok(())
@@ -482,8 +481,7 @@ fn without_snapshot(
             last_zxid,
         });
     }
-    let marker = dirs.initialize_marker();
-    let marked = files.stat(&marker).on("look at", &marker)?.is_some();
+    let marked = !dirs.initialize_markers(files)?.is_empty();
     Ok(if marked || options.autocreate {
         RecoveryBase::New
     } else {

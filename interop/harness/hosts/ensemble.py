@@ -185,10 +185,7 @@ class HostedEnsemble(Ensemble):
 
     def found(self, *members: Server) -> Server:
         """Lets empty members found an ensemble without the other voters, and returns the leader."""
-        for member in members:
-            directory = Path(str(member.settings.get("dataLogDir") or member.data))
-            directory.mkdir(exist_ok=True)
-            (directory / "initialize").touch()
+        self.initialize(*members)
         self.start(*members)
         return self.wait_ready()
 

@@ -1,4 +1,4 @@
-"""When the empty members of `zooid init` found an ensemble."""
+"""When empty members found an ensemble, with the configuration of `zooid init` and with the default."""
 
 import json
 
@@ -16,6 +16,12 @@ def start_emptied(site, *hosts):
         site.run(f"echo {host[-1]} > /var/lib/zooid/myid && systemctl start zooid", host)
 
 
+def deploy_with_the_default(site):
+    site.deploy("--tls")
+    for host in MEMBERS:
+        site.run("grep -v ^db.autocreate /etc/zooid/zoo.cfg > zoo.cfg && cat zoo.cfg > /etc/zooid/zoo.cfg", host)
+
+
 def wait_for_refusal(site):
     # A member logs this after the time in which it would otherwise have waited for an absent voter.
     eventually(lambda: "founds no ensemble without server.3" in site.log("zk1"), lambda: site.log("zk1"))
@@ -23,7 +29,7 @@ def wait_for_refusal(site):
 
 
 def test_a_majority_of_emptied_members_founds_nothing(site):
-    site.deploy("--tls")
+    deploy_with_the_default(site)
     site.run("zooid create /app kept --context prod --server zk3")
     site.kill(*MEMBERS)
     site.run("rm journal", "zk1")
@@ -37,7 +43,7 @@ def test_a_majority_of_emptied_members_founds_nothing(site):
 
 @pytest.mark.full
 def test_the_file_initialize_lets_a_majority_found(site):
-    site.deploy("--tls")
+    deploy_with_the_default(site)
     site.kill(*MEMBERS)
     start_emptied(site, "zk1", "zk2")
     wait_for_refusal(site)
@@ -47,11 +53,9 @@ def test_the_file_initialize_lets_a_majority_found(site):
 
 
 @pytest.mark.full
-def test_an_operators_own_setting_keeps_the_meaning_of_java(site):
+def test_the_members_of_init_found_only_once(site):
     site.deploy("--tls")
     site.kill(*MEMBERS)
-    for host in MEMBERS:
-        site.run("echo db.autocreate=false >> /etc/zooid/zoo.cfg", host)
     start_emptied(site, *MEMBERS)
     assert site.shell("zooid lock --wait 5s /lock true").returncode != 0
     assert "votes only for a member that has data" in site.log("zk1")
@@ -71,10 +75,9 @@ def test_an_emptied_founder_that_lists_only_itself_joins_the_others(site, option
         checks = json.loads(site.shell("zooid doctor -c /etc/zooid/zoo.cfg --json", host).stdout)["checks"]
         return [check["outcome"] for check in checks if "could found a second ensemble" in json.dumps(check)]
 
-    assert (doctor("zk1"), doctor("zk2")) == (["note"], [])
-    site.run("cp /etc/zooid/zoo.cfg zoo.cfg.saved && echo db.autocreate=false >> /etc/zooid/zoo.cfg", "zk1")
     assert doctor("zk1") == []
-    site.run("cat zoo.cfg.saved > /etc/zooid/zoo.cfg", "zk1")
+    site.run("echo db.autocreate=all-voters >> /etc/zooid/zoo.cfg", "zk1")
+    assert (doctor("zk1"), doctor("zk2")) == (["note"], [])
     site.kill("zk1")
     eventually(lambda: "2 of 3 voters up" in site.status(), site.status)
     start_emptied(site, "zk1")

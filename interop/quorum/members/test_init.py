@@ -42,7 +42,7 @@ def test_printed_commands_install_a_valid_configuration(zooid, folder, options):
     script = "\n".join(line for line in output.splitlines() if " cp " in line)
     subprocess.run(["sh", "-ec", script], cwd=f"{folder}/ensemble/127.0.0.1", check=True)
     zooid("check-config", "etc/zoo.cfg")
-    assert "\ndb.autocreate=all-voters\n" in Path(folder, "etc/zoo.cfg").read_text()
+    assert "\ndb.autocreate=false\n" in Path(folder, "etc/zoo.cfg").read_text()
     # Curator would replace its connect string by a client address in this line.
     assert "\nserver.1=127.0.0.1:2888:3888\n" in Path(folder, "etc/zoo.cfg").read_text()
     assert Path(folder, "var/initialize").exists()

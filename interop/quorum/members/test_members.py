@@ -332,8 +332,8 @@ def test_a_reset_founder_does_not_lead_an_empty_tree(deploy):
     founder = d.hosts[1]
     grow(d, 2, 3)
     founder.stop()
-    # The default, unlike the value of `zooid init`, lets an empty member found an ensemble.
-    founder.configure({"db.autocreate": None})
+    # Unlike the value of `zooid init`, this lets an empty member found an ensemble.
+    founder.configure({"db.autocreate": "true"})
     report = founder.zooid("reset", "-c", CONFIG).stdout
     founder.start()
     founder.wait_ready()

@@ -161,6 +161,8 @@ def quorum_port(d):
 @case
 def absent_founder(d):
     empty(*d.members)
+    for host in d.members:
+        host.configure({"db.autocreate": None})
     start(*d.members[:2])
     for host, step in [(host, advice(host, "absent_founder", r"without server\.3 .*refused")) for host in d.running()]:
         assert "reset" not in step
@@ -172,8 +174,6 @@ def absent_founder(d):
 @case
 def uninitialised(d):
     empty(*d.members)
-    for host in d.members:
-        host.configure({"db.autocreate": "false"})
     start(*d.members)
     steps = [advice(host, "uninitialised", "db.autocreate=false") for host in d.members]
     stop(*d.members)
@@ -206,6 +206,26 @@ def missing_commit(d):
     for log in first.conf.glob("log.*"):
         log.rename(first.data / "version-2" / log.name)
     first.start()
+
+
+@case
+def missing_log(d):
+    serve_with_data(d)
+    stop(*d.members)
+    for host in d.members:
+        # Apache ZooKeeper has no record.
+        (host.data / "version-2/zooid-record").unlink()
+        (host.data / "log/version-2").mkdir(parents=True)
+        for log in host.data.glob("version-2/log.*"):
+            log.rename(host.data / "log/version-2" / log.name)
+    start(*d.members)
+    assert advice(d.members[0], "missing_log", "no voter has a transaction log").startswith("set dataLogDir")
+    stop(*d.members)
+    for host in d.members:
+        host.configure({"dataLogDir": f"{DATA}/log"})
+    start(*d.members)
+    d.wait_ready()
+    assert "app" in d.members[0].request("ls", "/").stdout
 
 
 @case

@@ -128,8 +128,8 @@ def test_above_zxid_outlasts_a_reset(folder):
 
 
 def test_only_a_reset_makes_empty_members_wait(deploy):
-    # With the value of `zooid init`, all empty members wait.
-    cluster = deploy(settings={"db.autocreate": None})
+    # With any other value, all empty members wait.
+    cluster = deploy(settings={"db.autocreate": "true"})
     two = cluster.members[:2]
     fill(cluster.begin(), "/app", 5)
     cluster.stop()

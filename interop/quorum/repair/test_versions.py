@@ -5,6 +5,8 @@
 
 import json
 import os
+import re
+import shlex
 from pathlib import Path
 
 import pytest
@@ -17,7 +19,7 @@ from quorum.ensemble.checks import is_logged, send_without_a_quorum
 from quorum.reconfig.members import RECONFIG_SETTINGS, connect, read_config, reconfig
 
 from . import faults
-from .cluster import Cluster, count, fill, require_not_serving, succeed
+from .cluster import Cluster, advice, count, fill, follow, require_not_serving, separate_logs, succeed
 from .test_growth import ORIGINS, grow, run_alone
 
 pytestmark = pytest.mark.full
@@ -183,6 +185,38 @@ def test_members_wait_for_an_epoch_that_is_missing_from_the_logs_of_java(folder)
     moved.rename(log)
     cluster.serve(member)
     cluster.require_nodes(first=5, second=5, third=5)
+
+
+@pytest.mark.java
+@pytest.mark.parametrize("remedy", ["accept", "one log"])
+def test_snapshots_of_java_wait_for_their_logs(folder, remedy):
+    # The members share a host, so `recover` finds their client ports only in the membership.
+    cluster = Cluster(folder, settings=dict.fromkeys(["clientPort", "clientPortAddress"]), setup=java)
+    for member in cluster.members:
+        member.client_port_in_line = True
+        separate_logs(member)
+    fill(cluster.begin(), "/early", 5)
+    cluster.stop()
+    # Java writes a snapshot as it begins to lead.
+    leader = cluster.serve()
+    fill(leader, "/late", 5)
+    cluster.wait_in_sync()
+    cluster.stop()
+    for member in cluster.members:
+        current(member)
+        del member.settings["dataLogDir"]
+    cluster.start()
+    require_not_serving(*cluster.members)
+    cluster.wait_for_finding("no voter has a transaction log.*set dataLogDir")
+    if remedy == "accept":
+        plan = follow(leader, advice(cluster.findings, "recover"))
+        (confirmation,) = re.findall(r"^ +zooid (recover .*--yes)$", plan, re.M)
+        follow(leader, shlex.split(confirmation))
+    else:
+        leader.stop()
+        separate_logs(leader)
+    cluster.serve(leader)
+    cluster.require_nodes(early=5, late=0 if remedy == "accept" else 5)
 
 
 @pytest.mark.slow

@@ -98,7 +98,7 @@ keys! {
         SecureClientPortAddress, "secureClientPortAddress", File, Host, "", "default: all addresses", Honoured, "Bind address of the TLS client port.";
         TickTime, "tickTime", File, Int, "3000", "ms, at least 1", Honoured, "Base time unit for session timeouts and for timeouts between members.";
         DatadirAutocreate, "datadir.autocreate", Property, Bool, "true", "", Honoured, "Creates missing data directories at startup. If false, a missing directory is an error.";
-        DbAutocreate, "db.autocreate", Property, Bool, "true", "true, false, all-voters", Honoured, "Allows starting with an empty database without the `initialize` marker file.";
+        DbAutocreate, "db.autocreate", Property, Bool, "true", "true, false, all-voters; unset: all-voters", Honoured, "Whether empty members found an ensemble without the file `initialize`: with a quorum (true), only with all voters, or never (false).";
         AvailabilityZone, "availabilityZone", Property, Text, "", "", Honoured, "Availability zone that this server reports to ClickHouse; see [clickhouse.md](../guides/clickhouse.md). Only in Zooid.";
         + #[cfg(test)] TestPassword, "test.password", Property, Text, "", "", Honoured, "Stands for a new key in this crate's tests.";
     }

@@ -195,6 +195,9 @@ impl Config {
         });
         all.has_snap_retain_count = entry(Key::SnapRetainCount).is_some()
             || Key::SnapRetainCount.spec().default.parse() != Ok(self.purge.retain);
+        // `--peers` turns `db.autocreate` off without a property.
+        all.autocreates_with_all_voters &=
+            self.db_autocreate || self.property("zookeeper.db.autocreate").is_some();
         all.has_snap_count |= Key::SnapCount.spec().default.parse() != Ok(self.snapshot.snap_count);
         all
     }

@@ -18,7 +18,7 @@ use crate::syntax::java::strict_bool;
 pub struct Extensions {
     /// The names of the configured administrators, by the hash of their secret.
     pub administrators: BTreeMap<String, String>,
-    /// Whether `db.autocreate` is `all-voters`. Java and earlier releases read that as `false`, which is stricter.
+    /// Whether `db.autocreate` is `all-voters` or unset. Java reads that value as `false`, which is stricter.
     pub(crate) autocreates_with_all_voters: bool,
     /// The server's availability zone, if one is configured.
     pub availability_zone: Option<String>,
@@ -68,7 +68,7 @@ impl Extensions {
             administrators: administrators(v),
             autocreates_with_all_voters: v
                 .text(Key::DbAutocreate)
-                .is_some_and(|text| is_all_voters(&text)),
+                .is_none_or(|text| is_all_voters(&text)),
             availability_zone: availability_zone(v),
             conditional_commit: v.bool(Key::ConditionalCommit),
             direct_log_writes: v.bool(Key::DirectLogWrites),
@@ -252,9 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_value_autocreates_with_all_voters() {
-        for (value, expected) in [("all-voters", true), ("false", false), ("true", false)] {
-            let loaded = Config::load(sources(&format!("db.autocreate={value}"))).unwrap();
+    fn founding_needs_all_voters_unless_autocreate_is_true_or_false() {
+        for (line, expected) in [
+            ("", true),
+            ("db.autocreate=all-voters", true),
+            ("db.autocreate=false", false),
+            ("db.autocreate=true", false),
+        ] {
+            let loaded = Config::load(sources(line)).unwrap();
             assert_eq!(loaded.warnings, []);
             assert_eq!(
                 loaded.config.parse_extensions().autocreates_with_all_voters,

@@ -37,7 +37,7 @@ pub struct MemberData {
     pub address: Option<String>,
     /// The state of its data.
     pub state: MemberDataState,
-    /// Why it is recovering: `empty`, `damaged`, `outdated` or `diverged`.
+    /// Why it is recovering: `empty`, `damaged`, `missing_log`, `outdated` or `diverged`.
     #[schema(required)]
     pub cause: Option<String>,
     /// The server IDs of the voters that it waits for.

@@ -112,10 +112,12 @@ fn record_damage(
             "this member's data is damaged: it is recovering, and votes again once it has synchronised with a leader"
         );
     }
-    // A diverged member must still take a snapshot.
-    if found.provenance.recovery != Some(RecoveryCause::Diverged)
-        && RepairSafeguard::DamageRecorded.applies()
-    {
+    // A diverged member must still take a snapshot, and one without its log must still wait for an intact voter.
+    let is_stricter = matches!(
+        found.provenance.recovery,
+        Some(RecoveryCause::Diverged | RecoveryCause::MissingLog)
+    );
+    if !is_stricter && RepairSafeguard::DamageRecorded.applies() {
         found.provenance.recovery = Some(RecoveryCause::Damaged);
     }
     found.record.provenance = found.provenance.clone();
@@ -162,6 +164,11 @@ fn complete(
 
     let mut has_lost_data = false;
     if is_member && epochs.accepted > 0 {
+        // After a crash, a bare snapshot with new epoch files and no record would look as if it had lost its log.
+        if options.keeps_record && record.sequence == 0 && dirs.logs(&**files)?.is_empty() {
+            record.provenance = provenance.clone();
+            record.commit(&**files, &DataDirs::new(dirs.data_dir(), None))?;
+        }
         epochs::persist(&**files, &dir, epochs)?;
         // Released versions read this mark. The first snapshot would hide the loss from them.
         has_lost_data = epochs::has_lost_data(&**files, &dir, is_new)?;

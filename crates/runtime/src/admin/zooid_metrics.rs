@@ -107,7 +107,7 @@ own! {
     Counter session_lease_waits_total { "" }, |at| elections::failover(at, |stats| &stats.lease_waits), "Session lease renewals that a client had to wait for.";
     Counter session_lease_timeouts_total { "" }, |at| elections::failover(at, |stats| &stats.lease_timeouts), "Connections closed because their session's lease could not be renewed.";
     Gauge data_state { "state" }, data::state, "1 for the state of this server's data, 0 for the others: intact, founding, recovering, foreign or disputed.";
-    Gauge data_recovery { "cause" }, data::recovery, "1 while this member is recovering, otherwise absent. cause is empty, damaged, outdated or diverged.";
+    Gauge data_recovery { "cause" }, data::recovery, "1 while this member is recovering, otherwise absent. cause is empty, damaged, missing_log, outdated or diverged.";
     Gauge peer_data_state { "member, state" }, data::peer_states, "1 for the data state of each connected Zooid member, as this member sees it.";
     Gauge voter_impaired { "member, fault" }, elections::impaired, "On the leader, 1 for each voter that follows it but is stalled (has left a proposal unacknowledged for syncLimit) or disconnected (exchanges no heartbeats with another). Otherwise absent.";
     Gauge waiting_for_member { "member" }, data::waiting_for, "1 for each absent voter that this member waits for, because it may have the only copy of acknowledged writes.";

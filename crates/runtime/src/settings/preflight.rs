@@ -2,7 +2,9 @@
 
 use crate::security::certificates::TlsContexts;
 use crate::security::logins;
-use crate::settings::storage_options::{config_files, directories, startup_options};
+use crate::settings::storage_options::{
+    config_files, directories, is_declared_new, startup_options,
+};
 use crate::state::error::StartError;
 use crate::storage::nested_database;
 use zooid_config::Config;
@@ -38,7 +40,7 @@ fn check_data(config: &Config, files: &dyn FileSystem) -> Result<(), StartError>
     // voters (`Replicated`) synchronises from them instead, unless the `initialize` file lets its empty database vote.
     let redundancy = startup_options(config).redundancy;
     let would_create_database =
-        redundancy != Redundancy::Replicated || dirs.initialize_marker().exists();
+        redundancy != Redundancy::Replicated || is_declared_new(files, &dirs);
     if would_create_database && let Some(why) = nested_database::explain(config, &dirs) {
         return Err(std::io::Error::other(why).into());
     }

@@ -3,6 +3,7 @@
 use crate::ensemble;
 use crate::ensemble::config_files::ConfigFiles;
 use std::hash::{BuildHasher, RandomState};
+use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
 use zooid_config::internal::autocreates_with_all_voters;
 use zooid_node::disk::SnapshotFormat;
@@ -10,7 +11,7 @@ use zooid_node::startup::{Redundancy, StartupOptions};
 use zooid_proto::members::Role;
 use zooid_store::log::MAX_UNSYNCED;
 use zooid_store::recover::RecoverOptions;
-use zooid_store::{DataDirs, FileSystem};
+use zooid_store::{DataDirs, FileSystem, OsFileSystem, epochs};
 
 /// The directories of a configuration.
 pub fn directories(config: &Config) -> DataDirs {
@@ -51,6 +52,11 @@ pub fn recover_options(config: &Config) -> RecoverOptions {
     }
 }
 
+/// Whether the file `initialize` exists.
+pub(crate) fn is_declared_new(files: &dyn FileSystem, dirs: &DataDirs) -> bool {
+    (dirs.initialize_markers(files)).is_ok_and(|found| !found.is_empty())
+}
+
 /// How a server with this configuration opens its data.
 pub fn startup_options(config: &Config) -> StartupOptions {
     let has_other_voter = |sid| {
@@ -74,5 +80,23 @@ pub fn startup_options(config: &Config) -> StartupOptions {
         // A member keeps this many entries and bytes of the log's end in memory, to synchronise learners as a leader.
         options.tail = (ensemble::history_entries(member), ensemble::history_bytes());
     }
+    options.expects_log =
+        !is_observer_without_log(config) && !is_unused_restore(&directories(config));
     options
+}
+
+/// Whether this is an observer with `syncEnabled=false`.
+fn is_observer_without_log(config: &Config) -> bool {
+    let own = config.ensemble.as_ref().filter(|it| !it.observer_logs);
+    let line = own.and_then(|it| config.membership.as_ref()?.members.get(&it.sid));
+    line.is_some_and(|it| it.role == Role::Observer)
+}
+
+/// Whether the newest snapshot is the one that `zooid restore` has written, together with epoch files.
+fn is_unused_restore(dirs: &DataDirs) -> bool {
+    let snapshots = dirs.snapshots(&OsFileSystem).unwrap_or_default();
+    let newest = snapshots.iter().map(|file| file.zxid).max();
+    let current = epochs::read(&OsFileSystem, &dirs.snap_dir(), epochs::CURRENT);
+    let fork = newest.and_then(|zxid| Lineage::read(dirs).ok()?.unused_restore(zxid));
+    fork.is_some_and(|fork| current.is_ok_and(|epoch| epoch == Some(fork.epoch)))
 }

@@ -6,7 +6,7 @@ pub use crate::compat::open::*;
 use crate::net::filtered_socket::Filters;
 use crate::platform::clock::Clock;
 use crate::security::certificates::TlsContexts;
-use crate::settings::storage_options;
+use crate::settings::storage_options::{self, is_declared_new};
 use crate::startup::claim::claim;
 use crate::state::error::StartError;
 use crate::storage::parallel_load::load_trees_in_parallel;
@@ -173,8 +173,7 @@ pub(crate) fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
 fn founding_needs_all_voters(setup: &StartupContext) -> bool {
     let (files, dirs) = (&setup.files, &setup.dirs);
     let was_reset = !matches!(files.stat(&reset_marker(dirs)), Ok(None));
-    let is_declared_new = matches!(files.stat(&dirs.initialize_marker()), Ok(Some(_)));
-    was_reset || autocreates_with_all_voters(&setup.config) && !is_declared_new
+    was_reset || autocreates_with_all_voters(&setup.config) && !is_declared_new(&**files, dirs)
 }
 
 /// Converts an error of startup, and adds the operator's options if the data is damaged.
@@ -356,7 +355,7 @@ fn log_recovery(opened: &OpenedData, took: Duration) {
     if matches!(recovered.base, RecoveryBase::Uninitialised) {
         tracing::info!(
             "this member is empty, and votes only for a member that has data. To found an ensemble, create the file \
-             `initialize` in dataLogDir (default: dataDir) and restart"
+             `initialize` in dataDir and restart"
         );
     }
 }

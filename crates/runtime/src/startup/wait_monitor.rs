@@ -130,6 +130,7 @@ impl Outage {
             missing_after_zxid: data
                 .lost_after
                 .filter(|_| is_recovering && data.waiting_for.is_empty()),
+            log_missing_after_zxid: data.log_missing_after,
             awaited: data.waiting_for,
             ..self.setup.clone()
         };

@@ -241,6 +241,7 @@ const FAULTS: &[(&str, Change, i64, bool)] = &[
     ("unmounted logs", |f| remove(f, &[OLD_LOG, LOG, LOG_RECORD]), 0, false),
     ("other logs", |f| edit(f, LOG_RECORD, |b| *b = read(&running(2).0, RECORD)), 0, true),
     ("only epochs", |f| remove(f, &[SNAPSHOT, OLD_LOG, LOG, RECORD, LOG_RECORD]), 0, false),
+    ("no log or record", |f| remove(f, &[OLD_LOG, LOG, RECORD, LOG_RECORD]), 0, false),
     ("empty currentEpoch", |f| edit(f, CURRENT, Vec::clear), LAST, false),
     ("old acceptedEpoch", |f| edit(f, ACCEPTED, |b| b[0] = b'1'), LAST, false),
     ("bad records", |f| for path in [RECORD, LOG_RECORD] { edit(f, path, |b| b.fill(0)) }, LAST, false),
@@ -251,9 +252,13 @@ fn a_damaged_member_recovers_with_its_prefix_after_a_crash_at_any_step() {
     for &(name, fault, prefix, is_preserved) in FAULTS {
         let files = stopped();
         fault(&files);
+        let cause = match files.stat(Path::new(RECORD)).unwrap() {
+            Some(_) => RecoveryCause::Damaged,
+            None => RecoveryCause::MissingLog,
+        };
         for files in crashes(&files, || drop(Server::start(&files, &member()))) {
             let state = Server::start(&files, &member()).state();
-            assert_eq!(state, (prefix, Some(RecoveryCause::Damaged)), "{name}");
+            assert_eq!(state, (prefix, Some(cause)), "{name}");
             assert_eq!(copies(&files).contains(&false), is_preserved, "{name}");
         }
         assert_eq!(Server::start(&files, &java()).state().0, prefix, "{name}");
@@ -271,6 +276,34 @@ fn returned_files_complete_a_member_after_a_crash_at_any_step() {
             files.create(path).unwrap().write_at(bytes, 0).unwrap();
         }
         assert_eq!(Server::start(&files, &member()).state().0, LAST);
+    }
+}
+
+#[test]
+fn java_data_is_intact_once_its_log_volume_is_mounted() {
+    for (is_volume, cause) in [(true, None), (false, Some(RecoveryCause::Damaged))] {
+        let files = stopped();
+        let logs = [OLD_LOG, LOG].map(|path| (Path::new(path), read(&files, path)));
+        remove(&files, &[OLD_LOG, LOG, RECORD, LOG_RECORD]);
+        Server::start(&files, &member()).disk.close().unwrap();
+        for (path, bytes) in &logs {
+            files.create(path).unwrap().write_at(bytes, 0).unwrap();
+        }
+        if is_volume {
+            remove(&files, &[LOG_RECORD]);
+        }
+        assert_eq!(Server::start(&files, &member()).state(), (LAST, cause));
+    }
+}
+
+#[test]
+fn a_bare_snapshot_is_intact_after_a_crash_at_any_step() {
+    let files = stopped();
+    Server::start(&files, &java()).snapshot();
+    remove(&files, &[SNAPSHOT, OLD_LOG, LOG, RECORD, LOG_RECORD]);
+    remove(&files, &[CURRENT, ACCEPTED]);
+    for files in crashes(&files, || drop(Server::start(&files, &member()))) {
+        assert_eq!(Server::start(&files, &member()).state(), (LAST, None));
     }
 }
 

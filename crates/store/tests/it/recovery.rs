@@ -96,10 +96,9 @@ fn section_9_existing_files_determine_the_recovery_base() {
 }
 
 #[test]
-fn the_initialize_marker_counts_beside_the_log_directory_only() {
+fn the_initialize_marker_counts_in_either_directory() {
     let files = MemFileSystem::default();
     let dirs = DataDirs::new("/data", Some("/log".into()));
-    files.put("/data/initialize", "");
     let options = RecoverOptions {
         autocreate: false,
         ..RecoverOptions::default()
@@ -109,13 +108,14 @@ fn the_initialize_marker_counts_beside_the_log_directory_only() {
         (recovered.base, recovered.last_zxid),
         (RecoveryBase::Uninitialised, -1)
     );
-    assert!(files.get("/data/initialize").is_some());
-    files.put("/log/initialize", "");
-    let (_, recovered) = start_with(&files, &dirs, &options).unwrap();
-    assert_eq!(recovered.base, RecoveryBase::New);
-    remove_initialize_marker(&files, &dirs).unwrap();
-    remove_initialize_marker(&files, &dirs).unwrap();
-    assert!(files.get("/log/initialize").is_none());
+    for marker in ["/log/initialize", "/data/initialize"] {
+        files.put(marker, "");
+        let (_, recovered) = start_with(&files, &dirs, &options).unwrap();
+        assert_eq!(recovered.base, RecoveryBase::New);
+        remove_initialize_marker(&files, &dirs).unwrap();
+        remove_initialize_marker(&files, &dirs).unwrap();
+        assert!(files.get(marker).is_none());
+    }
     // With a snapshot, the marker is removed immediately.
     let (files, dirs) = load("standalone-all");
     files.put("/data/initialize", "");

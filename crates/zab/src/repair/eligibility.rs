@@ -34,6 +34,11 @@ pub enum Eligibility {
         /// The recorded commit.
         committed: i64,
     },
+    /// None, until an operator returns a voter's missing log, or accepts the snapshots without it.
+    MissingLog {
+        /// The last zxid of the most complete copy.
+        available: i64,
+    },
 }
 
 impl Eligibility {
@@ -41,7 +46,9 @@ impl Eligibility {
     pub fn abstains(&self) -> bool {
         matches!(
             self,
-            Eligibility::Waiting(_) | Eligibility::KnownLoss { .. }
+            Eligibility::Waiting(_)
+                | Eligibility::KnownLoss { .. }
+                | Eligibility::MissingLog { .. }
         )
     }
 }
@@ -137,6 +144,14 @@ impl VotingEvidence<'_> {
                 available: best.position.zxid,
                 committed,
             };
+        }
+        // A voter without its log has recorded no commit, so only an intact copy can stand in for it.
+        let lacks_log = |it: &DataReport| it.provenance.recovery == Some(RecoveryCause::MissingLog);
+        if related().any(lacks_log)
+            && (best.is_recovering() || best.position == Position::default())
+        {
+            let available = best.position.zxid;
+            return Eligibility::MissingLog { available };
         }
         if self.is_uninitialised && best.is_empty() {
             return Eligibility::Waiting(absent);

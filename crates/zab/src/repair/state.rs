@@ -34,7 +34,9 @@ impl RepairState {
     pub(crate) fn support(&mut self, leader: Position) -> bool {
         match self.eligibility {
             Eligibility::Unrestricted => true,
-            Eligibility::Waiting(_) | Eligibility::KnownLoss { .. } => false,
+            Eligibility::Waiting(_)
+            | Eligibility::KnownLoss { .. }
+            | Eligibility::MissingLog { .. } => false,
             Eligibility::AtLeast {
                 position,
                 risks_loss,

@@ -36,6 +36,8 @@ pub struct DataStatus {
     /// Set until a restart if it has helped to elect a leader that may lack writes after this zxid. Also
     /// set while it abstains because no voter has the commits after this zxid.
     pub lost_after: Option<i64>,
+    /// Set while it abstains because a voter's log is missing: the last zxid of the most complete copy.
+    pub log_missing_after: Option<i64>,
     /// The number of recoveries that it has completed.
     pub repairs: u64,
 }

@@ -186,6 +186,33 @@ fn members_that_were_reset_found_nothing_while_a_voter_is_absent() {
 }
 
 #[test]
+fn members_without_their_logs_follow_only_an_intact_copy() {
+    // The entries that each member keeps as its snapshot, or `None` if it has its log. Member 1 has three of six.
+    for (kept, outcome) in [
+        ([Some(2), Some(4), Some(5)], None),
+        ([Some(0), Some(0), Some(0)], None),
+        ([None, Some(2), Some(4)], None),
+        ([None, Some(2), Some(2)], Some(3)),
+        ([Some(2), Some(4), None], Some(6)),
+    ] {
+        let mut world = with_lagging_member(serving(3));
+        for (server, entries) in world.servers.values_mut().zip(kept) {
+            let known = server.options.provenance.insert(Provenance::default());
+            if let Some(entries) = entries {
+                server.disk.log.truncate(entries);
+                known.recovery = Some(RecoveryCause::MissingLog);
+            }
+        }
+        world.start_all();
+        world.pass(30_000);
+        let leader = world.leader().map(|sid| &world.servers[&sid]);
+        assert_eq!(leader.map(|it| it.state.len()), outcome, "{kept:?}");
+        let is_waiting = status(&mut world, 2).log_missing_after.is_some();
+        assert_eq!(is_waiting, outcome.is_none(), "{kept:?}");
+    }
+}
+
+#[test]
 fn member_that_lost_data_waits_for_the_intact_copy() {
     let faults: [fn(&mut World); 2] = [|it| wipe(it, 2), |it| cut_log(it, 2, 4)];
     for fault in faults {

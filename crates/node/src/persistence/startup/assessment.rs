@@ -77,6 +77,19 @@ pub fn assess(
     let mut record = stored.newest.unwrap_or_default();
     let (snapshots, mut logs) = (dirs.snapshots(files)?, dirs.logs(files)?);
     let on_disk = EpochFiles::read(files, dirs);
+    // Java keeps no record. A snapshot that was restored by itself has no epoch file.
+    let lacks_log = options.keeps_record
+        && options.expects_log
+        && !has_record
+        && on_disk.current > Some(0)
+        && logs.is_empty();
+    if record.provenance.recovery == Some(RecoveryCause::MissingLog) && !logs.is_empty() {
+        // A volume without a record has been mounted since, and is as Java left it. Other logs may be from an
+        // interrupted synchronisation.
+        let path = dirs.log_dir().join(record::FILE_NAME);
+        let was_written = files.stat(&path).on("look at", &path)?.is_some();
+        record.provenance.recovery = was_written.then_some(RecoveryCause::Damaged);
+    }
     let mut damage = None;
     if stored.is_unreadable {
         damage = Some(Damage::UnreadableRecord(
@@ -149,6 +162,10 @@ pub fn assess(
     }
     provenance.timeline = prefix.timeline;
     let mut damage = search.damage.or(epoch_damage);
+    if lacks_log {
+        damage.get_or_insert(Damage::MissingLog(dirs.log_dir()));
+        provenance.recovery = Some(RecoveryCause::MissingLog);
+    }
     // Java records no commits, so the logs beyond the damage must show what is missing. Otherwise a
     // fault on all members would let them serve the prefix.
     if let Some(reached) = dirs.logs(files)?.last().map(|log| log.zxid - 1)

@@ -41,6 +41,8 @@ pub struct StartupOptions {
     /// Whether damaged data is cut to its readable prefix even without peers. It stays marked as
     /// damaged until the caller records a fork.
     pub accepts_loss: bool,
+    /// Off if the data is known to be complete without a log, although it has epoch files and no record.
+    pub expects_log: bool,
 }
 
 impl StartupOptions {
@@ -60,6 +62,7 @@ impl StartupOptions {
             tail: (0, 0),
             keeps_record: true,
             accepts_loss: false,
+            expects_log: true,
         }
     }
 
@@ -110,6 +113,10 @@ pub enum Damage {
     /// This directory has epoch files, but no snapshot or log.
     #[error("this member has lost its data and has only its epoch files in {}", .0.display())]
     OnlyEpochs(PathBuf),
+    /// Only the epoch files show that the server has been in a quorum, and this log directory has no log.
+    #[error("the epoch files show that this server has been a member of an ensemble, but {} has no transaction log: \
+         check dataLogDir, and that its volume is mounted", .0.display())]
+    MissingLog(PathBuf),
     /// A server without peers has the directory of a recovering member.
     #[error("the data was found damaged or outdated earlier, and has not been repaired")]
     Unrepaired,

@@ -55,6 +55,10 @@ impl Peer {
                 Eligibility::KnownLoss { available, .. } if !self.is_serving() => Some(available),
                 _ => self.data.lost_after,
             },
+            log_missing_after: match core.repair.eligibility {
+                Eligibility::MissingLog { available } if !self.is_serving() => Some(available),
+                _ => None,
+            },
             ..self.data.status
         };
         self.log_changes(&status);
