@@ -24,6 +24,7 @@ DEBIAN_ADDRESS = "127.0.1.1"
 """What Debian's installer puts in /etc/hosts for the host's own name."""
 START_TIMEOUT_S = 60
 RECONFIG = 16
+JAVA_MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 
 
 class Machine(Host):
@@ -117,6 +118,20 @@ class Site(abc.ABC):
             self.journal.note(f"{machine} starts")
             machine.start(self.program(machine))
 
+    def start_java(self, *machines: Machine) -> None:
+        """Starts Apache ZooKeeper, whatever the site's server is."""
+        for machine in machines:
+            self.journal.note(f"{machine} starts Java")
+            machine.start(java_command(installed_library("j"), [], JAVA_MAIN))
+
+    def deploy_plain(self, machines: Sequence[Machine], *lines: str) -> None:
+        """Installs the zoo.cfg of Apache ZooKeeper's own guide, with further `lines`. Every server reads it."""
+        common = [f"dataDir={DATA}", "clientPort=2181", "tickTime=2000", "initLimit=10", "syncLimit=5", *lines]
+        servers = [f"server.{one.sid}={one}:2888:3888" for one in machines]
+        for machine in machines:
+            (machine.conf / "zoo.cfg").write_text("\n".join([*common, *servers, ""]))
+            (machine.data / "myid").write_text(f"{machine.sid}\n")
+
     def all_serve(self, *machines: Machine) -> bool:
         """Waits until all of them serve, or one has exited."""
         within(START_TIMEOUT_S, lambda: any(one.ended() for one in machines) or all(one.serves() for one in machines))
@@ -197,7 +212,7 @@ class JavaSite(Site):
     def program(self, machine: Machine) -> Sequence[str]:
         # FIPS mode, the default, disables DIGEST-MD5.
         flags = [f"-Djava.security.auth.login.config={CONF}/jaas.conf", "-Dzookeeper.fips-mode=false"] * (SASL in self.options)
-        return java_command(installed_library("j"), flags, "org.apache.zookeeper.server.quorum.QuorumPeerMain")
+        return java_command(installed_library("j"), flags, JAVA_MAIN)
 
     def _configure(self, machine: Machine, servers: Sequence[str], reconfig: bool = True) -> None:
         lines = [f"dataDir={DATA}", "tickTime=2000", "initLimit=10", "syncLimit=5", "admin.enableServer=false"]
