@@ -39,7 +39,7 @@ BUILT_IN = {path: Node(zxid=0) for path in ("/", "/zookeeper", "/zookeeper/confi
 VERSIONED = {
     "/app": Node(creates=4),
     "/app/hot": Node(b"old", version=MAX_INT - 5, aversion=MAX_INT - 5),
-    # It has wrapped before, and is about to pass -1, which requests use for "any version".
+    # It has wrapped before, and is about to skip -1, which requests use for "any version".
     "/app/hotter": Node(b"old", version=-6),
 }
 QUEUE = {
@@ -50,6 +50,12 @@ QUEUE = {
 
 def wrapped(number: int) -> int:
     return (number + 2**31) % 2**32 - 2**31
+
+
+def version_after(version: int, writes: int) -> int:
+    for _ in range(writes):
+        version = 0 if version == -2 else wrapped(version + 1)
+    return version
 
 
 def time_ms(zxid: int) -> int:
@@ -116,7 +122,7 @@ def cross_the_wrap(client: wire.Session) -> list[Round]:
         data = b"round %d" % number
         version = wrapped(VERSIONED["/app/hot"].version + number)
         zxid = client.call(wire.SET, wire.set_data("/app/hot", data, version)).zxid
-        client.call(wire.SET, wire.set_data("/app/hotter", data, VERSIONED["/app/hotter"].version + number))
+        client.call(wire.SET, wire.set_data("/app/hotter", data, version_after(VERSIONED["/app/hotter"].version, number)))
         acl = [*wire.OPEN, (1, "ip", f"10.0.0.{number}")]
         client.call(wire.SET_ACL, wire.set_acl("/app/hot", acl, version))  # type: ignore[no-untyped-call]
         reply = client.call(wire.CREATE, wire.create("/app/queue/item-", data, flags=wire.SEQUENTIAL))

@@ -64,10 +64,9 @@ pub struct Target {
     /// The path of the link's state node.
     node: String,
     options: TargetOptions,
-    /// The last acknowledged state, with its encoding and the node's version.
+    /// The last acknowledged state, with its encoding.
     stored: State,
     stored_bytes: Vec<u8>,
-    version: i32,
     /// The state and version after all multis in flight.
     next: State,
     next_version: i32,
@@ -185,7 +184,7 @@ impl Target {
         if state.source_heard == 0 {
             state.source_heard = now_ms();
         }
-        (target.stored_bytes, target.version, target.next_version) = (bytes, version, version);
+        (target.stored_bytes, target.next_version) = (bytes, version);
         target.problems = Problems {
             failed: false,
             ..problems
@@ -216,7 +215,6 @@ impl Target {
             options,
             stored: State::default(),
             stored_bytes: Vec::new(),
-            version: 0,
             next: State::default(),
             next_version: 0,
             problems: Problems::default(),

@@ -11,6 +11,9 @@ use crate::records::{Acl, Id, perms};
 
 const SCHEME: &str = "zooid-sequence";
 
+/// The start of the last quarter of a counter's range. Only an administrator may jump to it, or beyond.
+pub const HIGH_CHILD_COUNTER: i32 = 3 << 29;
+
 /// Returns the ACL of a create after which the parent's next sequential child gets at least the number `next`.
 pub fn counter_jump_acl(next: u32) -> Vec<Acl<'static>> {
     let id = Id {

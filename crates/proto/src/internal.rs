@@ -3,7 +3,7 @@
 pub mod connect_reason;
 pub mod rule_list;
 
-pub use crate::counter_jump::{counter_jump_acl, counter_jump_target};
+pub use crate::counter_jump::{HIGH_CHILD_COUNTER, counter_jump_acl, counter_jump_target};
 
 /// Skips the buffered items of a snapshot, and returns whether it has ended.
 pub fn skip_snapshot_items(

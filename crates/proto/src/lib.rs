@@ -25,7 +25,7 @@
 //! - [`secret`]: strings that are redacted in output
 //! - [`defaults`]: default ports and addresses
 //! - [`words`]: four-letter words
-//! - [`reserved`]: the paths of Zooid's own nodes
+//! - [`reserved`]: the paths of Zooid's own nodes; [`version`]: how a node's versions advance
 //! - [`text`]: decoding of text files; [`random`]: a seeded generator
 
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
@@ -61,6 +61,7 @@ pub mod secret;
 pub mod text;
 pub mod timeline;
 pub mod txn;
+pub mod version;
 pub mod vote;
 pub mod words;
 pub mod zxid;

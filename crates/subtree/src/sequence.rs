@@ -9,6 +9,7 @@ use std::fmt;
 
 use zooid_client::internal::expecting_denial;
 use zooid_client::{Client, Error, ErrorCode, Stat};
+use zooid_proto::internal::HIGH_CHILD_COUNTER;
 use zooid_proto::path::{name, parent};
 
 use crate::read::{MAX_IN_FLIGHT, NodeReadResult, ReadFields, read_nodes};
@@ -33,6 +34,11 @@ pub fn suffix(name: &str) -> Option<u32> {
     let digits = name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?;
     let is_number = digits.starts_with('0') && digits.bytes().all(|byte| byte.is_ascii_digit());
     if is_number { digits.parse().ok() } else { None }
+}
+
+/// Whether only an administrator can raise a counter from `current` to `required`.
+pub fn needs_administrator(current: u32, required: u32) -> bool {
+    required >= HIGH_CHILD_COUNTER.cast_unsigned() && required.saturating_sub(current) > MAX_STEPS
 }
 
 /// The reason that a counter was not raised.
@@ -85,6 +91,9 @@ impl CounterFailure {
                 format!("a raise by over {MAX_STEPS} needs a leader that runs Zooid 0.1.4 or later")
             }
             CounterFailureCause::Rejected(error) => match error.code() {
+                Some(ErrorCode::NoAuth) if needs_administrator(self.current, self.required) => {
+                    "NoAuth: a raise into the last quarter of the range needs an administrator or the super user".to_owned()
+                }
                 Some(ErrorCode::NoAuth) if self.is_distant() => format!(
                     "NoAuth: a raise by over {MAX_STEPS} needs ADMIN permission on the copy, with CREATE and DELETE, \
                      from its ACL and from any subtree ACL"

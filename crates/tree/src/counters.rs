@@ -1,14 +1,14 @@
 //! Tracks parents whose child counter is close to overflowing.
 //!
 //! A parent counts the children ever created under it in an `i32`, and sequential nodes take their
-//! suffixes from that counter. As in Java, it saturates at `i32::MAX`, after which every sequential
-//! create gets the same suffix.
+//! suffixes from that counter. As in Java, it saturates at `i32::MAX`, after which sequential
+//! creates fail.
 
 use crate::arena::NodeId;
 use crate::tree::Tree;
 
 /// The counter value at which a parent is reported: three quarters of the range.
-pub const HIGH_CHILD_COUNTER: i32 = 3 << 29;
+pub const HIGH_CHILD_COUNTER: i32 = zooid_proto::internal::HIGH_CHILD_COUNTER;
 
 /// A parent whose child counter has reached [`HIGH_CHILD_COUNTER`].
 #[derive(Debug, Clone, PartialEq, Eq)]

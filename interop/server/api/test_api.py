@@ -447,9 +447,9 @@ def test_conditions_and_long_polls_take_wrapped_versions(folder):
         wait_for_http(server)
         for path in ("/app/hot", "/app/hotter"):
             for number in range(aged.ROUNDS):
-                version = aged.wrapped(aged.VERSIONED[path].version + number)
+                version = aged.version_after(aged.VERSIONED[path].version, number)
                 for stale in {aged.wrapped(version - 1), -1, -(2**31)} - {version}:
                     same(node(server, "PUT", path, b"lost", If_Match=f'"{stale}"').status, 412, f"{stale} at {version}")
                 same(node(server, "PUT", path, b"new", If_Match=f'"{version}"').status, 200, f"a write at {version}")
                 reply = server.request("GET", f"/v1/nodes{path}?wait={version}&timeout=600")
-                same(reply.json["stat"]["version"], aged.wrapped(version + 1), "the long poll")
+                same(reply.json["stat"]["version"], aged.version_after(version, 1), "the long poll")

@@ -10,6 +10,7 @@ import pytest
 from harness import aged
 from harness.expect import DEADLINE_S, eventually, require, same
 from harness.server import ZOOID, Server
+from storage.disk.servers import SUPER, SUPER_DIGEST
 
 from .tool import Place
 
@@ -24,7 +25,8 @@ def zooid(*words):
 def wrapped(folder):
     """A running server after the wrap, its continuous backup, and the writes."""
     place = Place(os.path.join(folder, "backup"))
-    server = Server(os.path.join(folder, "server"), "z", {"backup.location": place.place, "backup.intervalInSeconds": 1})
+    server = Server(os.path.join(folder, "server"), "z", {"backup.location": place.place, "backup.intervalInSeconds": 1},
+                    properties=[SUPER_DIGEST])
     aged.write_aged(server.data)
 
     def restorable():
@@ -52,11 +54,13 @@ def test_backup_across_the_wrap(wrapped, folder):
 
     zooid("cli", "--server", server.connect_string, "deleteall", "/app/queue")
     restore = ("restore", "--at", hex(rounds[-1].last_zxid), "--into", server.connect_string, "--path", "/app/queue")
-    zooid("cli", "--server", server.connect_string, "create", "/app/queue", "", "world:anyone:cdrw")
+    zooid("cli", "--server", server.connect_string, "create", "/app/queue")
     refused = place.run(*restore, "--dry-run", code=1)
-    require("missing ADMIN" in refused.said and "raised to" not in refused.said, refused.said)
+    require("needs an administrator" in refused.said and "raised to" not in refused.said, refused.said)
     zooid("cli", "--server", server.connect_string, "delete", "/app/queue")
-    place.run(*restore)
+    refused = place.run(*restore, code=1)
+    require("needs an administrator" in refused.said, refused.said)
+    place.run(*restore, "--auth", f"digest:{SUPER}")
     same(aged.next_item(server.client(), "/app/queue"), aged.NEXT_ITEM + aged.ROUNDS, "the next number of the restored queue")
 
 
@@ -77,7 +81,8 @@ def test_history_across_the_wrap(wrapped):
 
     client = server.client()
     zooid("cli", "--server", server.connect_string, "deleteall", "/app/queue")
-    zooid("undo", hex(logged("/app/queue", "--since", hex(aged.LAST_ZXID))[-1]), *files, "--server", server.connect_string)
+    zooid("undo", hex(logged("/app/queue", "--since", hex(aged.LAST_ZXID))[-1]), *files, "--server", server.connect_string,
+          "--auth", f"digest:{SUPER}")
     same(aged.next_item(client, "/app/queue"), aged.NEXT_ITEM + aged.ROUNDS, "the next number after the undo")
 
 

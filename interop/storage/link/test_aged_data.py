@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from harness import aged
+from harness import aged, wire
 from harness.expect import eventually, require, same
 from storage.changes.follower import PASSWORD, SUPER
 
@@ -41,6 +41,26 @@ def test_replication_and_switchover_across_the_wrap(folder):
     same(aged.next_item(there, "/app/queue"), aged.NEXT_ITEM + aged.ROUNDS, "the next number")
 
 
+@pytest.mark.parametrize("kind", ["z", pytest.param("j", marks=[pytest.mark.java, pytest.mark.full])])
+def test_no_write_conflicts_whether_or_not_the_target_skips_the_version_minus_one(kind, folder):
+    """One node passes that version within a multi, and the other between two."""
+    nodes = {"/app": aged.Node(creates=2), "/app/a": aged.Node(version=-3), "/app/b": aged.Node(version=-3)}
+    state = {path: aged.Node(acl=PROTECTED) for path in ("/zooid", "/zooid/links")}
+    state["/zooid/links/one"] = aged.Node(version=-9, acl=PROTECTED)
+    source, target = start("z", folder, "a", nodes), start(kind, folder, "b", nodes | state)
+    link = Link("one", source, target, ["/app"], folder)
+    link.copied()
+    here, there = superuser(source), superuser(target)
+    for number in range(12):
+        data = b"%d" % number
+        here.call(wire.MULTI, wire.multi((wire.SET, wire.set_data("/app/a", b"%d" % it)) for it in range(6)))
+        here.set("/app/b", data)
+        eventually(lambda data=data: there.read("/app/b")[0] == data, lambda: f"the link goes on: {link.log_tail()}")
+    same(there.read("/app/a")[0], b"5")
+    same(link.state()["conflicts"], {}, "conflicts")
+    require(there.exists("/zooid/links/one")["version"] > 0, "the version of the link's state passes -1")
+
+
 def test_another_clients_node_is_kept_at_every_version(folder):
     """The other client's write gives the node the lowest version."""
     source = start("z", folder, "a", aged.VERSIONED)
@@ -59,7 +79,7 @@ def test_another_clients_node_is_kept_at_every_version(folder):
 
 @pytest.mark.parametrize("kind", ["z", pytest.param("j", marks=[pytest.mark.java, pytest.mark.full])])
 def test_switchover_refuses_to_restart_sequence_numbers(kind, folder):
-    """Java cannot jump, and Zooid lets only a client with ADMIN permission."""
+    """Java cannot jump, and Zooid lets only an administrator jump that far."""
     # The command logs in to both sides as the same user, who must be able to fence the source.
     source, target = start("z", folder, "a", aged.VERSIONED | aged.QUEUE, skipACL="yes"), start(kind, folder, "b")
     is_java = kind == "j"
@@ -71,7 +91,7 @@ def test_switchover_refuses_to_restart_sequence_numbers(kind, folder):
     ends = ("--from-clients", source.connect_string)
     for words in (["--dry-run"], []):
         said = link.refusal("switch", *ends, *words)
-        cause = "a leader that runs Zooid" if is_java else "ADMIN"
+        cause = "a leader that runs Zooid" if is_java else "needs an administrator"
         for part in ("/app/queue: cannot raise the sequence counter", cause, "--ignore-sequence-counters", "The source accepts writes"):
             require(part in said, f"{part!r} is in {said!r}")
     require(superuser(source).exists("/zooid/closed") is None, "the source was never fenced")

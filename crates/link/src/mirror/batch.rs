@@ -29,6 +29,13 @@ pub(crate) enum Expected {
     Foreign,
 }
 
+impl Expected {
+    /// Whether a node at this version has had no other writer.
+    pub(crate) fn matches(self, found: i32) -> bool {
+        matches!(self, Expected::Version(own) if zooid_proto::version::matches(own, found))
+    }
+}
+
 /// One write to the target.
 #[derive(Debug, Clone)]
 pub(crate) struct Write {
@@ -167,7 +174,14 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Splits a batch that is too large. Only the second half has the cursor.
+    /// Whether a write follows one whose resulting version depends on the target's release.
+    pub(crate) fn continues_after_skip(&self) -> bool {
+        let at_skip = Some(Expected::Version(zooid_proto::version::BEFORE_SKIP));
+        let mut earlier = self.writes.iter().rev().skip(1);
+        earlier.any(|write| write.version == at_skip)
+    }
+
+    /// Splits a batch in two. Only the second half has the cursor.
     pub(crate) fn split(mut self) -> [Batch; 2] {
         let rest = self.writes.split_off(self.writes.len() / 2);
         let first = Batch {
@@ -244,7 +258,7 @@ impl WrittenVersions {
                     let known = self.all.get_mut(&key);
                     write.version = known.as_deref().copied();
                     if let Some(Expected::Version(version)) = known {
-                        *version = version.wrapping_add(1);
+                        *version = zooid_proto::version::next(*version);
                     }
                 }
                 Action::Delete => write.version = self.all.remove(&key),

@@ -24,8 +24,8 @@ pub(super) struct TargetNode {
 impl TargetNode {
     /// Returns whether another client has written to the node.
     pub(super) fn is_foreign(&self, write: &Write) -> bool {
-        let found = self.version.map(Expected::Version);
-        self.is_foreign || !self.is_resolved && write.version.is_some() && write.version != found
+        let differs = |own: Expected| self.version.is_none_or(|found| !own.matches(found));
+        self.is_foreign || !self.is_resolved && write.version.is_some_and(differs)
     }
 }
 

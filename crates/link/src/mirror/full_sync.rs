@@ -346,7 +346,7 @@ impl Target {
                 return true;
             };
             match self.versions.of(&difference.path) {
-                Some(expected) => expected != Expected::Version(stat.version),
+                Some(expected) => !expected.matches(stat.version),
                 None if *foreign_until == 0 => false,
                 None => difference.what == DifferenceKind::Extra || stat.czxid <= *foreign_until,
             }

@@ -90,7 +90,6 @@ impl Target {
             let multi = self.in_flight.pop_front().expect("a multi is in flight");
             let response = multi.response.expect("the oldest multi has a response");
             (self.stored, self.stored_bytes) = (multi.state, response.state_bytes);
-            self.version = multi.version.wrapping_add(1);
         }
         Ok(())
     }
@@ -171,7 +170,7 @@ impl Target {
             problems: self.problems.clone(),
         };
         let version = self.next_version;
-        self.next_version = version.wrapping_add(1);
+        self.next_version = zooid_proto::version::next(version);
         let (client, node, state_bytes) =
             (self.client.clone(), self.node.clone(), record.to_bytes());
         let request = async move {
@@ -210,7 +209,9 @@ impl Target {
 
     /// Finds out which multis were applied, and sends the others again.
     async fn recover(&mut self) -> anyhow::Result<()> {
-        let first_version = self.in_flight.front().map(|multi| multi.version);
+        // The version of the state node after none of the multis, after one, and so on.
+        let mut predicted: Vec<i32> = self.in_flight.iter().map(|multi| multi.version).collect();
+        predicted.push(self.next_version);
         let mut sent = Vec::with_capacity(self.in_flight.len());
         while let Some(mut multi) = self.in_flight.pop_front() {
             poll_fn(|context| multi.poll(context)).await;
@@ -219,11 +220,9 @@ impl Target {
                 multi.state,
             ));
         }
-        // Each applied multi has raised the version by one. The data includes the session, so it
-        // tells our writes from those of another instance.
+        // The data includes the session, so it tells our writes from those of another instance.
         let (bytes, version) = self.read().await?;
-        let applied = version.wrapping_sub(first_version.unwrap_or(self.next_version));
-        let applied = usize::try_from(applied).ok();
+        let applied = (predicted.iter()).position(|&it| zooid_proto::version::matches(it, version));
         let expected = match applied {
             Some(0) => Some(&self.stored_bytes),
             Some(count) => sent.get(count - 1).map(|(sent, _)| &sent.state_bytes),
@@ -239,7 +238,7 @@ impl Target {
         for (response, _) in unapplied.iter().rev() {
             self.versions.undo(&response.batch.writes);
         }
-        (self.version, self.next_version) = (version, version);
+        self.next_version = version;
         let (stored, next) = (self.stored.clone(), &mut self.next);
         (next.place, next.time, next.origins) = (stored.place, stored.time, stored.origins);
         (next.applied, next.conflicts) = (stored.applied, stored.conflicts);
@@ -303,6 +302,10 @@ impl Target {
             bail!("the target keeps rejecting the change to {path}: {name}");
         }
         match known {
+            // A target that does not skip the version -1 would reject the same multi again.
+            Some(ErrorCode::BadVersion) if batch.continues_after_skip() => {
+                return Ok(batch.split().into());
+            }
             Some(
                 ErrorCode::NodeExists
                 | ErrorCode::NoNode
@@ -392,9 +395,7 @@ impl Target {
                 .filter(|it| target_wins && (self.replay_until == 0 || *it == Expected::Foreign));
             let error = match self.client.get_acl(path).await {
                 Ok((current, _)) if current == acl => return Ok(()),
-                Ok((_, stat))
-                    if expected.is_some_and(|it| it != Expected::Version(stat.version)) =>
-                {
+                Ok((_, stat)) if expected.is_some_and(|it| !it.matches(stat.version)) => {
                     self.conflict(last, ConflictKind::Changed, path, false);
                     self.versions.record(path, Some(Expected::Foreign));
                     return Ok(());

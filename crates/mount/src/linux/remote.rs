@@ -63,19 +63,22 @@ impl<'a> Mutation<'a> {
     /// Decides from the node's current state whether a request without a reply was applied.
     fn was_applied(self, current: Option<&Snapshot>) -> Result<bool, Errno> {
         let is_same_node = |stat: &Stat| current.is_some_and(|now| now.stat.czxid == stat.czxid);
-        let (data, next_version) = match self {
+        let (data, before) = match self {
             Mutation::Delete(_, stat) => return Ok(!is_same_node(stat)),
-            Mutation::Save(_, data, Precondition::Absent(_)) => (data, 0),
+            Mutation::Save(_, data, Precondition::Absent(_)) => (data, None),
             Mutation::Save(_, data, Precondition::Unchanged(stat)) if is_same_node(stat) => {
-                (data, stat.version.wrapping_add(1))
+                (data, Some(stat.version))
             }
             Mutation::Save(..) => return Err(Errno::EIO),
         };
+        let after = before.map_or(0, zooid_proto::version::next);
         match current {
             None => Ok(false),
-            Some(now) if now.stat.version == next_version.wrapping_sub(1) => Ok(false),
+            Some(now) if Some(now.stat.version) == before => Ok(false),
             // If the version is another client's, sending the request again reports the conflict.
-            Some(now) if now.stat.version == next_version => Ok(*now.data == data),
+            Some(now) if zooid_proto::version::matches(after, now.stat.version) => {
+                Ok(*now.data == data)
+            }
             // Later writes hide whose write came first.
             Some(_) => Err(Errno::EIO),
         }

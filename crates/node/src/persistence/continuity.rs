@@ -7,6 +7,7 @@ use zooid_proto::internal::{begin_detour, predecessor};
 use zooid_proto::path::{CONFIG, parent};
 use zooid_proto::timeline::Timeline;
 use zooid_proto::txn::Txn;
+use zooid_proto::version;
 use zooid_proto::zxid::{counter, epoch, make};
 use zooid_store::record::Record;
 use zooid_store::snapshot::SnapshotNode;
@@ -192,7 +193,12 @@ pub(crate) fn contradicts(tree: &Tree, txn: &Txn<'_>) -> bool {
         target.is_some_and(|target| {
             let stat = tree.get(target).map(|node| node.persisted());
             stat.is_none_or(|it| {
-                new.wrapping_sub([it.version, it.aversion, it.cversion][field]) > 1
+                let next = [
+                    version::next(it.version),
+                    version::next(it.aversion),
+                    it.cversion.wrapping_add(1),
+                ];
+                new.wrapping_sub(next[field]) > 0
             })
         })
     })
@@ -203,5 +209,38 @@ pub(crate) fn last_change(node: &SnapshotNode<'_>) -> i64 {
     match &*node.path {
         CONFIG => 0,
         _ => node.stat.mzxid.max(node.stat.pzxid),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zooid_proto::records::StatPersisted;
+    use zooid_proto::txn::SetDataTxn;
+    use zooid_tree::{TreeLoader, TreeOptions};
+
+    #[test]
+    fn a_skipped_version_minus_one_is_no_gap() {
+        let mut loader = TreeLoader::new(TreeOptions::default());
+        let stat = StatPersisted {
+            version: -2,
+            ..StatPersisted::default()
+        };
+        for path in ["", "/a"] {
+            loader.add_node(path, None, -1, &stat).unwrap();
+        }
+        let tree = loader.finish().unwrap();
+        let is_gap = |version| {
+            let (path, data) = ("/a".into(), None);
+            contradicts(
+                &tree,
+                &Txn::SetData(SetDataTxn {
+                    path,
+                    data,
+                    version,
+                }),
+            )
+        };
+        assert_eq!([-1, 0, 1].map(is_gap), [false, false, true]);
     }
 }

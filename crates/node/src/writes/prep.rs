@@ -503,7 +503,9 @@ impl<'w> PrepContext<'w> {
             guarded::check_unguarded(&path)?;
         }
         let hash = self.tree.hash(&path);
-        if self.view.get_hashed(self.tree, &path, hash).is_some() {
+        // The counter cannot pass its last value, so that number would be issued again and again.
+        let is_exhausted = create_mode::is_sequential(flags) && parent_stat.cversion == i32::MAX;
+        if is_exhausted || self.view.get_hashed(self.tree, &path, hash).is_some() {
             return Err(ErrorCode::NodeExists);
         }
         if self.is_ephemeral(&parent) {
@@ -972,10 +974,10 @@ fn validated(path: Str<'_>) -> Result<Cow<'_, str>, ErrorCode> {
     Ok(path)
 }
 
-/// Returns the next version, wrapping on overflow, if `expected` is -1 or equals `current`.
+/// Returns the next version, if `expected` is -1 or equals `current`.
 fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected != -1 && expected != current {
         return Err(ErrorCode::BadVersion);
     }
-    Ok(current.wrapping_add(1))
+    Ok(zooid_proto::version::next(current))
 }

@@ -130,7 +130,7 @@ impl<'a> Applier<'a, '_> {
                         && !self.acl_versions.contains_key(&*step.path) =>
                 {
                     self.acl_versions
-                        .insert(&step.path, step.versions.1.wrapping_add(1));
+                        .insert(&step.path, zooid_proto::version::next(step.versions.1));
                 }
                 (Status::Applied, ..) => self.reporter.changed(&step.path, &step.change),
                 (Status::Blocked, ..) => self.reporter.summary.blocked += 1,
@@ -139,6 +139,17 @@ impl<'a> Applier<'a, '_> {
                 {
                     let current = wanted - step.increment;
                     let reason = SkipReason::CounterTooFar { current, wanted };
+                    self.reporter.skipped(&step.path, &reason);
+                }
+                (Status::Rejected(error), _, &Change::RaiseCounter { next: wanted })
+                    if error.code() == Some(ErrorCode::NoAuth)
+                        && zooid_subtree::sequence::needs_administrator(
+                            wanted - step.increment,
+                            wanted,
+                        ) =>
+                {
+                    let current = wanted - step.increment;
+                    let reason = SkipReason::CounterNeedsAdministrator { current, wanted };
                     self.reporter.skipped(&step.path, &reason);
                 }
                 (Status::Rejected(error), ..) => {

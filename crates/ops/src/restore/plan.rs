@@ -306,7 +306,10 @@ impl Planner<'_, '_> {
             let reason = match failure.cause {
                 CounterFailureCause::TooFar => SkipReason::CounterTooFar { current, wanted },
                 CounterFailureCause::Rejected(error) if error.code() == Some(ErrorCode::NoAuth) => {
-                    SkipReason::denied(client, path, JUMP_PERMISSIONS).await
+                    match zooid_subtree::sequence::needs_administrator(current, wanted) {
+                        true => SkipReason::CounterNeedsAdministrator { current, wanted },
+                        false => SkipReason::denied(client, path, JUMP_PERMISSIONS).await,
+                    }
                 }
                 CounterFailureCause::Rejected(_) => continue,
             };

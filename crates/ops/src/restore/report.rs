@@ -67,6 +67,16 @@ pub enum SkipReason {
         /// The counter at the restore point.
         wanted: u32,
     },
+    /// The counter was in the last quarter of its range, and this client is no administrator.
+    #[error(
+        "its sequence counter was {wanted} and is now {current}: raising it that far needs an administrator or the super user"
+    )]
+    CounterNeedsAdministrator {
+        /// The counter after the restore.
+        current: u32,
+        /// The counter at the restore point.
+        wanted: u32,
+    },
     /// The server rejected the write for another reason.
     #[error("{}", explain(*.0))]
     Rejected(Option<ErrorCode>),

@@ -237,7 +237,10 @@ impl Copier<'_> {
         let set_acl = |acl, earlier: bool| Write::SetAcl {
             path: path.clone(),
             acl,
-            version: Some(node.stat.aversion.wrapping_add(earlier.into())),
+            version: Some(match earlier {
+                true => zooid_proto::version::next(node.stat.aversion),
+                false => node.stat.aversion,
+            }),
         };
         let set_data = |data| Write::SetData {
             path: path.clone(),

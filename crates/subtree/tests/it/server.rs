@@ -149,11 +149,13 @@ async fn counters_are_raised_or_reported() {
     let writes = ["/few", "/high", "/high/a", "/high/b", "/many", "/far"];
     apply(&client, writes.map(|path| create(path, b"", perms::ALL))).await;
     apply(&client, [create("/denied", b"", perms::READ)]).await;
+    apply(&client, [create("/last-quarter", b"", perms::ALL)]).await;
     let without_admin = perms::ALL & !perms::ADMIN;
     let writes = ["/steps", "/too-far"].map(|path| create(path, b"", without_admin));
     apply(&client, writes).await;
     let mut counters = Counters::default();
-    counters.require("/far", 2_000_000_000);
+    counters.require("/far", 1_500_000_000);
+    counters.require("/last-quarter", 2_000_000_000);
     counters.require("/steps", 1234);
     for (path, next) in [("/denied", 1), ("/few", 3), ("/high", 1), ("/many", 1234)] {
         counters.require(path, next);
@@ -161,11 +163,20 @@ async fn counters_are_raised_or_reported() {
     counters.require("/missing", 1);
     counters.require("/too-far", MAX_STEPS + 1);
     let failures = counters.raise(&client).await.unwrap();
-    let failures = failures.iter();
-    let failures = failures.map(|it| (&*it.path, it.to_string().contains("needs ADMIN")));
-    assert!(failures.eq([("/denied", false), ("/too-far", true)]));
+    let expected = [
+        ("/denied", "(NoAuth)"),
+        ("/last-quarter", "needs an administrator"),
+        ("/too-far", "needs ADMIN"),
+    ];
+    assert_eq!(failures.len(), expected.len(), "{failures:?}");
+    for (failure, (path, reason)) in failures.iter().zip(expected) {
+        assert!(
+            failure.path == path && failure.to_string().contains(reason),
+            "{failure}"
+        );
+    }
     for (path, expected) in [
-        ("/far", (2_000_000_000, 0)),
+        ("/far", (1_500_000_000, 0)),
         ("/few", (3, 0)),
         ("/high", (2, 2)),
         ("/many", (1234, 0)),

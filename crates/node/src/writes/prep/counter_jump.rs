@@ -1,8 +1,9 @@
 //! Prepares the create that raises its parent's sequence counter (`counter_jump` in `zooid_proto`).
 
 use super::{PrepContext, validated};
+use crate::access::auth::is_administrator;
 use zooid_proto::client::{CreateRequest, create_mode};
-use zooid_proto::internal::counter_jump_target;
+use zooid_proto::internal::{HIGH_CHILD_COUNTER, counter_jump_target};
 use zooid_proto::path::parent;
 use zooid_proto::records::{Acl, StatPersisted, perms};
 use zooid_proto::txn::Txn;
@@ -38,6 +39,11 @@ impl PrepContext<'_> {
         let (settings, ids) = (self.settings, self.requester.ids);
         let rules = self.requester.subtree_acls.and_then(|rules| rules.get());
         if rules.is_some_and(|rules| !rules.permits(settings, parent_path, perms::ADMIN, ids)) {
+            return Err(ErrorCode::NoAuth);
+        }
+        // Nothing lowers a counter, and a parent such as `/` cannot be recreated.
+        let is_raise = node.stat.is_some_and(|stat| next > stat.cversion);
+        if is_raise && next >= HIGH_CHILD_COUNTER && !is_administrator(ids) {
             return Err(ErrorCode::NoAuth);
         }
         let follows_step = matches!(

@@ -1,18 +1,22 @@
-//! A parent whose child counter reaches its end, or jumps.
+//! A parent whose child counter reaches its end, or jumps, and a node whose versions wrap.
 
-use crate::standalone::driver::{Frame, OPTIONS, PeerId, World, create, delete};
+use crate::standalone::driver::{Frame, OPTIONS, PeerId, World, create, delete, handshake};
 use crate::support::counter_jump::{counter_jump, first_failure};
 use zooid_proto::ErrorCode;
 use zooid_proto::client::create_mode::{PERSISTENT, PERSISTENT_SEQUENTIAL};
-use zooid_proto::client::{MultiOp, MultiRequest, SetAclRequest};
+use zooid_proto::client::{MultiOp, MultiRequest, SetAclRequest, SetDataRequest};
 use zooid_proto::ops::Request;
-use zooid_proto::records::{Acl, StatPersisted, perms};
+use zooid_proto::records::{Acl, Id, StatPersisted, perms};
 use zooid_tree::{CounterNearOverflow, HIGH_CHILD_COUNTER, TreeLoader};
 
 fn with_counter(cversion: i32) -> World {
+    let fresh = StatPersisted::default();
+    with_stat(StatPersisted { cversion, ..fresh })
+}
+
+fn with_stat(busy: StatPersisted) -> World {
     let mut loader = TreeLoader::new(OPTIONS);
     let fresh = StatPersisted::default();
-    let busy = StatPersisted { cversion, ..fresh };
     loader.add_node("", None, -1, &fresh).unwrap();
     loader.add_node("/busy", None, -1, &busy).unwrap();
     World::around(loader.finish().unwrap(), World::settings())
@@ -23,7 +27,7 @@ fn reported(world: &World) -> Vec<CounterNearOverflow> {
 }
 
 #[test]
-fn the_logged_digest_stays_that_of_the_tree() {
+fn only_sequential_creates_fail_at_the_limit_and_the_digest_stays_that_of_the_tree() {
     let mut world = with_counter(i32::MAX - 1);
     let (client, _) = world.connect(10_000);
     let sequential = || create("/busy/n", b"", PERSISTENT_SEQUENTIAL);
@@ -33,7 +37,7 @@ fn the_logged_digest_stays_that_of_the_tree() {
     world.sync();
     let codes: Vec<_> = world.frames(client).iter().map(|one| one.err()).collect();
     let (ok, exists) = (ErrorCode::Ok, ErrorCode::NodeExists);
-    assert_eq!(codes, [ok, ok, exists, ok, ok]);
+    assert_eq!(codes, [ok, exists, exists, ok, ok]);
     let mismatches = &world.shared.digest_mismatches;
     assert_eq!(mismatches.load(std::sync::atomic::Ordering::Relaxed), 0);
     assert_eq!(reported(&world)[0].remaining, 0);
@@ -85,11 +89,11 @@ fn a_jump_only_raises_the_counter_and_keeps_the_digest() {
         assert_eq!(counter(&world), expected);
     }
     // A create in flight behind the jump gets the raised number.
-    let ops = counter_jump("/busy", 2_000_000_000).to_vec();
+    let ops = counter_jump("/busy", 1_500_000_000).to_vec();
     let sequential = create("/busy/n", b"", PERSISTENT_SEQUENTIAL);
     world.send_all(client, &[Request::Multi(MultiRequest { ops }), sequential]);
     world.sync();
-    assert!(world.shared.tree.read().get("/busy/n2000000000").is_some());
+    assert!(world.shared.tree.read().get("/busy/n1500000000").is_some());
     let mismatches = &world.shared.digest_mismatches;
     assert_eq!(mismatches.load(std::sync::atomic::Ordering::Relaxed), 0);
 }
@@ -117,4 +121,65 @@ fn a_jump_needs_a_step_before_it_a_possible_value_and_admin_permission() {
     let alone = multi(&mut world, client, &jump[2..]);
     assert_eq!(alone, Some((0, ErrorCode::NoAuth)));
     assert_eq!(counter(&world), 7);
+}
+
+#[test]
+fn only_an_administrator_raises_a_counter_into_the_last_quarter() {
+    let mut world = with_counter(7);
+    let (client, _) = world.connect(10_000);
+    let high = HIGH_CHILD_COUNTER.cast_unsigned();
+    let jump = counter_jump("/busy", high);
+    assert_eq!(
+        multi(&mut world, client, &jump),
+        Some((2, ErrorCode::NoAuth))
+    );
+    assert_eq!(
+        multi(&mut world, client, &jump[2..]),
+        Some((0, ErrorCode::NoAuth))
+    );
+    assert_eq!(
+        multi(&mut world, client, &counter_jump("/busy", high - 9)),
+        None
+    );
+
+    let administrator = world.accept_as(vec![Id {
+        scheme: Some("super".into()),
+        id: Some("".into()),
+    }]);
+    world.bytes(administrator, &handshake(10_000, 0, [0; 16]));
+    world.sync();
+    assert_eq!(multi(&mut world, administrator, &jump), None);
+    assert_eq!(counter(&world), HIGH_CHILD_COUNTER);
+    let further = counter_jump("/busy", high + 9);
+    assert_eq!(
+        multi(&mut world, client, &further),
+        Some((2, ErrorCode::NoAuth))
+    );
+}
+
+#[test]
+fn of_two_conditional_writes_one_fails_where_versions_would_be_minus_one() {
+    let mut world = with_stat(StatPersisted {
+        version: -2,
+        aversion: -2,
+        ..StatPersisted::default()
+    });
+    let (client, _) = world.connect(10_000);
+    let writes = |version| {
+        let (path, data) = (Some("/busy".into()), None);
+        let acl = Some(vec![Acl::new(perms::ALL, "world", "anyone")]);
+        [
+            Request::SetData(SetDataRequest {
+                path: path.clone(),
+                data,
+                version,
+            }),
+            Request::SetAcl(SetAclRequest { path, acl, version }),
+        ]
+    };
+    world.send_all(client, &[writes(-2), writes(0), writes(0)].concat());
+    world.sync();
+    let codes: Vec<_> = world.frames(client).iter().map(|one| one.err()).collect();
+    let (ok, stale) = (ErrorCode::Ok, ErrorCode::BadVersion);
+    assert_eq!(codes, [ok, ok, ok, ok, stale, stale]);
 }
