@@ -113,6 +113,8 @@ impl Tree {
             };
             tree.attach(position, Some(b""), acl, stat);
         }
+        // The node now holds its own reference to the ACL.
+        tree.acls.release(config_acl);
         tree
     }
 
@@ -232,6 +234,20 @@ impl Tree {
     /// Returns each distinct ACL in use, excluding the open ACL.
     pub fn acls(&self) -> impl Iterator<Item = &[Acl<'static>]> {
         self.acls.iter().map(|(_, list)| &**list)
+    }
+
+    /// Whether the ACL of any node outside the subtree `top` is `selected`. The open ACL never is. This visits only that
+    /// subtree and the distinct ACLs.
+    pub fn has_acl_outside(&self, top: &str, selected: impl Fn(&[Acl<'static>]) -> bool) -> bool {
+        let mut uses_inside = BTreeMap::<AclId, usize>::new();
+        if let Some(top) = self.find(top) {
+            self.for_each_in_subtree(top, |id| {
+                *uses_inside.entry(self.nodes[id].acl).or_default() += 1
+            });
+        }
+        self.acls.iter().any(|(id, list)| {
+            self.acls.uses(id) > uses_inside.get(&id).copied().unwrap_or(0) && selected(list)
+        })
     }
 
     /// Returns the number of distinct ACLs in use.

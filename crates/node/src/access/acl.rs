@@ -15,7 +15,7 @@ pub fn allows(settings: &Settings, list: &[Acl<'_>], wanted: i32, ids: &[Id<'_>]
 
 /// Like [`allows`], whatever `skipACL` says. An empty list admits only the super user.
 #[inline]
-pub(crate) fn grants(settings: &Settings, list: &[Acl<'_>], wanted: i32, ids: &[Id<'_>]) -> bool {
+pub fn grants(settings: &Settings, list: &[Acl<'_>], wanted: i32, ids: &[Id<'_>]) -> bool {
     // Nearly every node has `world:anyone` as its first entry, and this is the cheapest check.
     if list
         .iter()

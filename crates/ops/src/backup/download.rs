@@ -143,7 +143,10 @@ async fn request(
     let status = response.status.as_u16();
     let advice = match status {
         200 => return Ok(response),
-        401 | 403 => "it requires all permissions on /: use --auth digest:USER:PASSWORD",
+        401 | 403 => {
+            "it requires all permissions on /, and on a secured ensemble an open ACL does not count: pass \
+             --admin-file, or use --auth digest:USER:PASSWORD"
+        }
         404 => "Apache ZooKeeper has this command from 3.9 on: use --data-dir",
         429 => "it is rate-limited: wait, or lower admin.rateLimiterIntervalInMS",
         503 => "the command is disabled: set admin.snapshot.enabled=true",

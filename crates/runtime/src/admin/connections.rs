@@ -1,6 +1,7 @@
 //! Describes connections and sessions for `cons`, `stat` and `dump`.
 
 use crate::admin::context::CommandContext;
+use crate::admin::listing::path_filter;
 use crate::admin::value::{Fields, Value, fields};
 #[doc(hidden)]
 pub use crate::compat::admin_connections::*;
@@ -173,10 +174,11 @@ fn ephemerals(ask: &CommandContext<'_>) -> Value {
     let tree = &ask.server.shared.tree;
     let mut owners: Vec<_> = tree.read().ephemeral_sessions().collect();
     owners.sort_unstable();
+    let visible = path_filter(ask);
     let owners = owners.into_iter().map(|owner| {
         let mut paths: Vec<_> = tree.read().ephemerals(owner).collect();
         paths.sort_unstable();
-        let paths = paths.into_iter().map(|path| path.to_string().into());
+        let paths = paths.into_iter().map(|path| visible(path).into());
         (owner.into(), Value::List(paths.collect()))
     });
     Value::Map(owners.collect())

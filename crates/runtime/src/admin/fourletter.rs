@@ -33,6 +33,7 @@ pub fn answer(server: &Arc<Server>, link: &Arc<ConnHandle>, word: [u8; 4], rest:
     let ask = CommandContext {
         server,
         conn: Some(link.id),
+        is_for_administrator: false,
         argument: rest,
         now: server.clock.now(),
     };
@@ -47,13 +48,13 @@ pub fn answer(server: &Arc<Server>, link: &Arc<ConnHandle>, word: [u8; 4], rest:
     text.into_bytes()
 }
 
-/// Whether a word would occupy a worker while a separate `dataDir` is stalled, and so delay writes.
+/// Whether a word would occupy a worker, and so delay writes: it checks many paths, or a separate `dataDir` may stall.
 fn may_stall(ask: &CommandContext<'_>, name: &str) -> bool {
     let reads_files = matches!(name, "mntr" | "dirs" | "csnp")
         || name == "srvr" && responses::has_zooid_argument(ask);
     let is_threaded = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-    reads_files
-        && ask.server.dirs.data_dir() != ask.server.dirs.data_log_dir()
+    let dirs = &ask.server.dirs;
+    (listing::lists_paths(name) || reads_files && dirs.data_dir() != dirs.data_log_dir())
         && Handle::try_current().is_ok_and(is_threaded)
 }
 

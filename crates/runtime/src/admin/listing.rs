@@ -1,6 +1,34 @@
-//! Measures the answers of the commands that list every watch or ephemeral node, before they are built.
+//! Limits the size and the paths of the answers that list every watch or ephemeral node.
 
+use crate::admin::context::CommandContext;
+use crate::security::visibility::ReadPermissions;
 use crate::state::Server;
+
+/// Whether the command with this four-letter word is such a listing.
+pub fn lists_paths(word: &str) -> bool {
+    matches!(word, "wchc" | "wchp" | "dump")
+}
+
+/// Returns a function that cuts a path to the part that the caller may learn, as in the labels of metrics.
+///
+/// It locks the tree. The core takes that lock first, so the caller must not hold the watches or the connections.
+pub(super) fn path_filter<'a>(ask: &CommandContext<'a>) -> impl Fn(String) -> String + use<'a> {
+    let (shared, config) = (&ask.server.shared, ask.server.config());
+    let shows_all = ask.is_for_administrator;
+    let hides_all = config.requires_authentication() && !config.shows_hottest();
+    let anyone = ReadPermissions::on(shared, &[]);
+    move |mut path| {
+        if shows_all {
+            return path;
+        }
+        if hides_all {
+            return "/".to_owned();
+        }
+        let visible = anyone.visible_prefix(&shared.tree.read(), &path).len();
+        path.truncate(visible);
+        path
+    }
+}
 
 /// The number of entries that the command with this four-letter word would copy.
 pub fn entries(server: &Server, word: &str) -> usize {

@@ -2,8 +2,10 @@
 
 use crate::COMPATIBLE_VERSION;
 use crate::admin::context::CommandContext;
+use crate::admin::listing::path_filter;
 use crate::admin::value::{Fields, Value, fields};
 use crate::admin::{connections, health_metrics, java, member, metrics, mntr};
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use zooid_config::{MemberAddress, Membership, Role as MemberRole};
@@ -219,27 +221,49 @@ pub(super) fn watch_summary(ask: &CommandContext<'_>) -> Fields {
 
 pub(super) fn watches_by_session(ask: &CommandContext<'_>) -> Fields {
     let shared = &ask.server.shared;
-    let watches = shared.watches.lock();
-    let links = shared.links.read();
-    let mut out = Vec::new();
-    for (conn, paths) in watches.by_connection() {
-        if let Some(link) = links.get(&conn) {
-            let paths = paths.into_iter().map(|path| path.to_owned().into());
-            out.push((connections::session(link), Value::List(paths.collect())));
+    let mut watched = Vec::new();
+    {
+        let watches = shared.watches.lock();
+        let links = shared.links.read();
+        for (conn, paths) in watches.by_connection() {
+            if let Some(link) = links.get(&conn) {
+                let paths: Vec<String> = paths.into_iter().map(str::to_owned).collect();
+                watched.push((connections::session(link), paths));
+            }
         }
     }
-    fields! { "session_id_to_watched_paths": out }
+    let visible = path_filter(ask);
+    let out = watched.into_iter().map(|(session, paths)| {
+        let paths = paths.into_iter().map(|path| visible(path).into());
+        (session, Value::List(paths.collect()))
+    });
+    fields! { "session_id_to_watched_paths": out.collect::<Vec<_>>() }
 }
 
+/// Paths whose visible parts are equal share an entry, which lists a session once for each of its watches.
 pub(super) fn watches_by_path(ask: &CommandContext<'_>) -> Fields {
     let shared = &ask.server.shared;
-    let watches = shared.watches.lock();
-    let links = shared.links.read();
-    let mut out = Vec::new();
-    for (path, conns) in watches.by_path() {
-        let links = conns.iter().filter_map(|conn| links.get(conn));
-        let sessions = links.map(|link| connections::session(link)).collect();
-        out.push((path.to_owned().into(), Value::List(sessions)));
+    let mut watched = Vec::new();
+    {
+        let watches = shared.watches.lock();
+        let links = shared.links.read();
+        for (path, conns) in watches.by_path() {
+            let links = conns.iter().filter_map(|conn| links.get(conn));
+            let sessions: Vec<Value> = links.map(|link| connections::session(link)).collect();
+            watched.push((path.to_owned(), sessions));
+        }
     }
-    fields! { "path_to_session_ids": out }
+    let visible = path_filter(ask);
+    let mut merged = HashMap::<String, (usize, Vec<Value>)>::new();
+    for (position, (path, sessions)) in watched.into_iter().enumerate() {
+        let entry = merged
+            .entry(visible(path))
+            .or_insert((position, Vec::new()));
+        entry.1.extend(sessions);
+    }
+    let mut merged = Vec::from_iter(merged);
+    merged.sort_unstable_by_key(|(_, (position, _))| *position);
+    let out = (merged.into_iter())
+        .map(|(path, (_, sessions))| (Value::from(path), Value::List(sessions)));
+    fields! { "path_to_session_ids": out.collect::<Vec<_>>() }
 }

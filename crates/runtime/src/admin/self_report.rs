@@ -5,14 +5,17 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
 use zooid_health::internal::{
-    AccessReport, IsolationReport, MemberFacts, Observation, set_access, set_backup, set_history,
-    set_uninitialised, set_wait,
+    AccessReport, IsolationReport, MemberFacts, Observation, PasswordReport, set_access,
+    set_backup, set_history, set_uninitialised, set_wait,
 };
 use zooid_health::{
     FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
     ServerReport, Version,
 };
-use zooid_node::internal::{awaits_all_voters, blocked_subjects, policy_state};
+use zooid_node::internal::{
+    PasswordSetting, awaits_all_voters, blocked_subjects, password_state, policy_state,
+    reconnected_sessions, secret_sessions,
+};
 use zooid_proto::path::CONFIG;
 use zooid_proto::records::{Acl, perms};
 use zooid_store::OsFileSystem;
@@ -106,6 +109,7 @@ fn context<'a>(server: &'a Server, argument: &'a [u8]) -> CommandContext<'a> {
     CommandContext {
         server,
         conn: None,
+        is_for_administrator: false,
         argument,
         now: server.clock.now(),
     }
@@ -209,6 +213,7 @@ fn access(server: &Server, is_administrator: bool) -> AccessReport {
         unset: known.unset.clone(),
         stricter: known.stricter.clone(),
         isolation: Some(isolation(server)),
+        passwords: Some(password_report(&server.shared)),
         differs_under_java: [&known.java_lines, &known.java_users, &blocked]
             .iter()
             .any(|it| !it.is_empty()),
@@ -248,6 +253,16 @@ fn isolation(server: &Server) -> IsolationReport {
         lacks_secret: lacks_session_secret(shared),
         secret_sessions: secret.count(),
         sessions: sessions.len(),
+    }
+}
+
+fn password_report(shared: &zooid_node::ServerState) -> PasswordReport {
+    let state = password_state(shared);
+    PasswordReport {
+        is_off: state.setting == PasswordSetting::Off,
+        issues_only_public: state.issues_only_public(),
+        secret_sessions: secret_sessions(shared),
+        reconnected_sessions: reconnected_sessions(shared),
     }
 }
 

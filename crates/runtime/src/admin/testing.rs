@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_node::{ConnHandle, ConnWaker};
 use zooid_proto::OpCode;
+use zooid_proto::records::{Acl, perms};
+use zooid_proto::txn::{CreateTxn, Txn, TxnHeader};
 use zooid_proto::words::FOUR_LETTER_WORDS;
 use zooid_tree::Mode;
 
@@ -65,6 +67,7 @@ fn answers_have_the_names_and_types_of_java() {
     let ask = CommandContext {
         server: &server,
         conn: None,
+        is_for_administrator: false,
         argument: b"",
         now,
     };
@@ -225,11 +228,75 @@ fn cons_shows_a_connection_with_all_its_fields() {
     assert!(ask(&server, "cons").contains(reset));
 }
 
+/// Creates a node in the session 7.
+fn create(server: &Server, path: &str, acl: Acl<'static>, ephemeral: bool) {
+    let txn = Txn::Create(CreateTxn {
+        path: path.into(),
+        data: None,
+        acl: Some(vec![acl]),
+        ephemeral,
+        parent_cversion: -1,
+    });
+    let header = TxnHeader {
+        client_id: 7,
+        zxid: 1,
+        kind: txn.kind(),
+        ..TxnHeader::default()
+    };
+    server.shared.tree.write().apply(&header, &txn, &mut ());
+}
+
+#[test]
+fn listings_show_only_the_paths_that_anyone_may_find() {
+    for (schemes, private, public) in [
+        (vec![], "/private", "/public"),
+        (vec!["sasl".to_owned()], "/", "/"),
+    ] {
+        let mut config = server(&["*"]).config().clone();
+        config.settings.enforced_schemes = schemes;
+        let server = server_with(config, std::path::Path::new("missing"));
+        create(
+            &server,
+            "/private",
+            Acl::new(perms::ALL, "digest", "ann:x"),
+            false,
+        );
+        let link = connect_with_session(&server, 1, 7);
+        for path in ["/private/a", "/private/b", "/public"] {
+            create(&server, path, Acl::new(perms::ALL, "world", "anyone"), true);
+            server
+                .shared
+                .watches
+                .lock()
+                .add(link.id, path, Mode::StdData);
+        }
+        let paths = |word| {
+            let answer = ask(&server, word);
+            let lines = answer.lines().map(|line| line.trim().to_owned());
+            let mut paths = Vec::from_iter(lines.filter(|line| line.starts_with('/')));
+            paths.sort();
+            paths
+        };
+        assert_eq!(paths("dump"), [private, private, public]);
+        assert_eq!(paths("wchc"), [private, private, public]);
+        let mut distinct = vec![private, public];
+        distinct.dedup();
+        assert_eq!(paths("wchp"), distinct);
+        assert_eq!(ask(&server, "wchp").matches("0x7").count(), 3);
+    }
+}
+
 #[test]
 fn watches_are_listed_by_session_and_by_path() {
     let server = server(&["*"]);
     assert_eq!(ask(&server, "wchc"), "\n");
     assert_eq!(ask(&server, "wchp"), "\n");
+    create(
+        &server,
+        "/app",
+        Acl::new(perms::ALL, "world", "anyone"),
+        false,
+    );
     let link = connect_with_session(&server, 1, 0x0300_001e_725f_0000);
     {
         let mut watches = server.shared.watches.lock();

@@ -201,6 +201,10 @@ async fn a_lock_shows_its_wait_queue_and_new_holder() {
     let holder = format!("/v1/sessions/{}", of(&first));
     assert_eq!(server.get(&holder).await["holds"][0]["path"], "/locks/a");
     assert_eq!(server.ask("DELETE", &holder, "").await.0, 401);
+    // An ACL protects a node, so the open root is not enough.
+    assert_eq!(server.ask("DELETE", &holder, BASIC).await.0, 403);
+    let root = [&open[..], &closed].concat();
+    first.set_acl("/", &root, None).await.unwrap();
     assert_eq!(server.ask("DELETE", &holder, BASIC).await.0, 204);
     assert_eq!(server.ask("GET", &holder, "").await.0, 404);
     assert_eq!(server.ask("DELETE", &holder, OPERATOR).await.0, 404);

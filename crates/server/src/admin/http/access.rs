@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use zooid_http::{Caller, PeerCertificates, axum};
-use zooid_node::acl::allows;
+use zooid_node::acl::grants;
 use zooid_node::administrators::Credential;
 use zooid_node::auth::{self, SUPER, certified};
 use zooid_node::internal::{policy_state, subtree_acls};
@@ -38,6 +38,18 @@ const SHARED_ENSEMBLE: AccessRejection = (
     "Not authorized: the ensemble has subtree ACLs, so this needs an administrator or the super user",
 );
 
+const AUTHENTICATED_CLIENTS: AccessRejection = (
+    StatusCode::FORBIDDEN,
+    "Not authorized: clients need a login or a certificate, so this needs an administrator, the super user, or an \
+     identity that the ACL of / names with all permissions",
+);
+
+const PROTECTED_NODES: AccessRejection = (
+    StatusCode::FORBIDDEN,
+    "Not authorized: ACLs protect some nodes, so this needs an administrator, the super user, or an identity that \
+     the ACL of / names with all permissions",
+);
+
 const CLOSED: AccessRejection = (
     StatusCode::SERVICE_UNAVAILABLE,
     "This member admits only administrators: see `zooid status`",
@@ -49,6 +61,9 @@ pub(crate) const SEND_SECRET: &str =
 
 /// The number of permission bits: create, read, write, delete and admin.
 const PERMISSION_BITS: i32 = 5;
+
+/// The subtree whose nodes the server protects by itself.
+const SYSTEM_SUBTREE: &str = "/zookeeper";
 
 /// The parts of a request that identify its caller.
 #[derive(Clone)]
@@ -127,36 +142,50 @@ impl Credentials {
 
     /// Requires every permission on the root, and returns the identities for the log. Any one permission alone is not
     /// enough (CVE-2025-58457). As in Java, only the identities that the header selects count.
+    ///
+    /// Unlike in Java, a root that is open to everyone grants this only while the client port protects nothing.
     pub(crate) fn require_administrator(&self, server: &Server) -> Result<String, AccessRejection> {
         let ids = &self.header;
         if ids.is_empty() {
             return Err(MISSING);
         }
+        if !ids.iter().any(|id| id.scheme() == SUPER) {
+            self.require_root_permissions(server)?;
+        }
+        Ok(display_identities(ids))
+    }
+
+    fn require_root_permissions(&self, server: &Server) -> Result<(), AccessRejection> {
         // A snapshot has the nodes of every application, whatever the ACL of the root says.
-        let has_rules =
-            subtree_acls(&server.shared).is_some_and(|it| it.rules().any(|it| !it.is_trial));
-        if has_rules && !ids.iter().any(|id| id.scheme() == SUPER) {
+        if subtree_acls(&server.shared).is_some_and(|it| it.rules().any(|it| !it.is_trial)) {
             return Err(SHARED_ENSEMBLE);
         }
-        let tree = server.shared.tree.read();
-        let root = tree.get("/").ok_or(NOT_ALLOWED)?;
-        let list = tree.acl(root.acl());
-        let settings = server.shared.settings();
-        let has_all = |list: &[Acl<'_>]| {
-            let mut rights = 0..PERMISSION_BITS;
-            rights.all(|bit| allows(settings, list, 1 << bit, ids))
+        let (settings, ids) = (server.shared.settings(), &self.header);
+        let has_all = |list: &[Acl<'_>], ids: &[Id<'_>]| {
+            (0..PERMISSION_BITS).all(|bit| grants(settings, list, 1 << bit, ids))
         };
-        if !has_all(list) {
+        let is_open = |list: &[Acl<'_>]| list.is_empty() || has_all(list, &[]);
+        let tree = server.shared.tree.read();
+        let root = tree.acl(tree.get("/").ok_or(NOT_ALLOWED)?.acl());
+        let named = root.iter().filter(|entry| entry.id.scheme() != "world");
+        if has_all(&named.cloned().collect::<Vec<_>>(), ids) {
+            return Ok(());
+        }
+        if settings.skip_acl || is_open(root) {
+            // `digest` accepts any name and password, so the caller may be anyone.
+            if server.config().requires_authentication() {
+                return Err(AUTHENTICATED_CLIENTS);
+            }
+            if settings.skip_acl {
+                return Ok(());
+            }
+            if tree.has_acl_outside(SYSTEM_SUBTREE, |list| !is_open(list)) {
+                return Err(PROTECTED_NODES);
+            }
+        } else if !has_all(root, ids) {
             return Err(NOT_ALLOWED);
         }
-        // `digest` accepts any name and password, so the identity counts only if the ACL lists it.
-        let is_named = || {
-            let named = list.iter().filter(|entry| entry.id.scheme() != "world");
-            let named: Vec<Acl<'_>> = named.cloned().collect();
-            ids.iter().any(|id| id.scheme() == SUPER) || !named.is_empty() && has_all(&named)
-        };
-        let may = settings.skip_acl || self.is_local || is_named();
-        may.then(|| display_identities(ids)).ok_or(LOCAL_ONLY)
+        self.is_local.then_some(()).ok_or(LOCAL_ONLY)
     }
 }
 

@@ -268,7 +268,16 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         return refusal(StatusCode::SERVICE_UNAVAILABLE, name, &why);
     }
     let Some(by) = by else {
-        return run(&admin.server, command, request.uri.query()).await;
+        // A caller that may download the whole tree may also see every path.
+        let is_administrator =
+            listing::lists_paths(word) && access::check(&admin.server, &request).await.is_ok();
+        return run(
+            &admin.server,
+            command,
+            request.uri.query(),
+            is_administrator,
+        )
+        .await;
     };
     let response = match command.kind {
         CommandEffect::Snapshot => {
@@ -341,12 +350,18 @@ impl Drop for ListingPermit<'_> {
 }
 
 /// Runs a command without blocking other requests.
-async fn run(server: &Arc<Server>, command: &'static Command, query: Option<&str>) -> Response {
+async fn run(
+    server: &Arc<Server>,
+    command: &'static Command,
+    query: Option<&str>,
+    is_for_administrator: bool,
+) -> Response {
     let (server, query) = (server.clone(), query.unwrap_or_default().to_owned());
     let text = spawn_blocking(move || {
         let ask = CommandContext {
             server: &server,
             conn: None,
+            is_for_administrator,
             argument: query.as_bytes(),
             now: server.clock.now(),
         };

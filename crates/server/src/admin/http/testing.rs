@@ -14,7 +14,7 @@ use zooid_config::Config;
 use zooid_http::{Caller, axum};
 use zooid_node::auth::digest_of;
 use zooid_proto::records::{Acl, Id, perms};
-use zooid_proto::txn::{SetAclTxn, Txn, TxnHeader};
+use zooid_proto::txn::{CreateTxn, SetAclTxn, Txn, TxnHeader};
 use zooid_runtime::settings::log_level::{self, LogLevel};
 use zooid_tree::Mode;
 
@@ -60,6 +60,10 @@ async fn ask(server: &Arc<Server>, path: &str, asked: TestRequest) -> (StatusCod
 
 /// Replaces the root's ACL.
 fn protect(server: &Server, list: &[(i32, &'static str, String)]) {
+    set_acl(server, "/", list);
+}
+
+fn set_acl(server: &Server, path: &str, list: &[(i32, &'static str, String)]) {
     let acl = list.iter().map(|(perms, scheme, id)| Acl {
         perms: *perms,
         id: Id {
@@ -68,10 +72,14 @@ fn protect(server: &Server, list: &[(i32, &'static str, String)]) {
         },
     });
     let txn = Txn::SetAcl(SetAclTxn {
-        path: "/".into(),
+        path: path.into(),
         acl: Some(acl.collect()),
         version: 1,
     });
+    apply(server, &txn);
+}
+
+fn apply(server: &Server, txn: &Txn<'_>) {
     let header = TxnHeader {
         client_id: 1,
         cxid: 1,
@@ -79,7 +87,7 @@ fn protect(server: &Server, list: &[(i32, &'static str, String)]) {
         time_ms: 1,
         kind: txn.kind(),
     };
-    server.shared.tree.write().apply(&header, &txn, &mut ());
+    server.shared.tree.write().apply(&header, txn, &mut ());
 }
 
 fn digest(server: &Server, text: &str) -> String {
@@ -158,6 +166,76 @@ async fn world_permissions_apply_only_to_local_callers() {
     protect(&server, &[open_acl, (perms::ALL, "digest", admin)]);
     assert_eq!(status(there, "a:b", &[]).await.0, refused);
     assert_eq!(status(there, "admin:pw", &[]).await.0, let_in);
+}
+
+/// Whether a local caller may take a snapshot. It must have the same right to the other restricted routes.
+async fn is_authorized(server: &Arc<Server>, user: &str) -> bool {
+    let mut verdicts = Vec::new();
+    for (method, path) in [
+        ("GET", "/commands/snapshot"),
+        // The method is checked after the caller.
+        ("GET", "/commands/restore"),
+        ("GET", "/commands/shed_connections"),
+        ("POST", "/loglevel"),
+    ] {
+        let asked = TestRequest {
+            method,
+            body: "loud",
+            ..with(&[("authorization", &format!("digest {user}"))])
+        };
+        verdicts.push(ask(server, path, asked).await.0 != StatusCode::FORBIDDEN);
+    }
+    assert_eq!(verdicts, [verdicts[0]; 4]);
+    verdicts[0]
+}
+
+#[tokio::test]
+async fn an_open_root_grants_nothing_while_an_acl_protects_a_node() {
+    let server = server(&["srvr"]);
+    let world = |perms| (perms, "world", "anyone".to_owned());
+    let admin = (perms::ALL, "digest", digest(&server, "admin:pw"));
+    let create = Txn::Create(CreateTxn {
+        path: "/app".into(),
+        data: None,
+        acl: None,
+        ephemeral: false,
+        parent_cversion: -1,
+    });
+    apply(&server, &create);
+    set_acl(&server, "/zookeeper/quota", std::slice::from_ref(&admin));
+    for (acl, is_open) in [
+        (vec![admin.clone()], false),
+        (vec![world(perms::READ)], false),
+        (vec![world(perms::ALL), admin.clone()], true),
+    ] {
+        set_acl(&server, "/app", &acl);
+        assert_eq!(is_authorized(&server, "a:b").await, is_open, "{acl:?}");
+    }
+
+    set_acl(&server, "/app", &[world(perms::READ)]);
+    let writer = (perms::ALL & !perms::READ, "digest", admin.2.clone());
+    for root in [[world(perms::ALL), admin], [world(perms::READ), writer]] {
+        protect(&server, &root);
+        assert!(is_authorized(&server, "admin:pw").await, "{root:?}");
+        assert!(!is_authorized(&server, "a:b").await, "{root:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_open_root_grants_nothing_while_clients_need_a_login() {
+    for skip_acl in [false, true] {
+        let mut config = Config::default_standalone();
+        config.settings.enforced_schemes = vec!["sasl".to_owned()];
+        config.settings.skip_acl = skip_acl;
+        let server = server_with(config, Path::new("missing"));
+        let admin = (perms::ALL, "digest", digest(&server, "admin:pw"));
+        protect(
+            &server,
+            &[(perms::ALL, "world", "anyone".to_owned()), admin],
+        );
+        assert!(!is_authorized(&server, "a:b").await);
+        assert!(is_authorized(&server, "admin:pw").await);
+    }
 }
 
 #[tokio::test]

@@ -156,7 +156,10 @@ async fn check(caller: Caller, change: Change, keeps_access: bool) -> Vec<&'stat
     assert!(receives(&mut changes, "event: ").await && receives(&mut states, "early").await);
     assert!(receives(&mut write, "100 Continue").await);
     while !server
-        .get("/commands/watches_by_path", "")
+        .get(
+            "/commands/watches_by_path",
+            &format!("Authorization: Bearer {token}\r\n"),
+        )
         .await
         .contains("/polled")
     {

@@ -24,11 +24,11 @@ const USER: &str = "\"owner\"";
 enum Rule {
     /// Nothing. It discloses no node data or names.
     Public,
-    /// Nothing, and it lists watched and ephemeral paths, as the same command of Apache ZooKeeper does.
+    /// Nothing. It lists watched and ephemeral paths, but only an administrator sees the private ones.
     PublicPaths,
     /// A request that no foreign web page sent.
     SameOrigin,
-    /// All permissions on `/`, as the snapshot command of Apache ZooKeeper does.
+    /// An administrator, or an identity that the ACL of `/` names with all permissions.
     Administrator,
     /// A client that the client port accepts. The owner sees this secret in the response.
     Client(Option<&'static str>),
@@ -403,6 +403,14 @@ async fn check(setup: Setup) {
     let owner_tls = client_tls(Certificate::Owner);
     let admin = server.connect(owner_tls.as_ref(), Some("super:secret"));
     grant_config(&owner, admin.await.unwrap()).await;
+    // The root stays open to everyone, which must not make anyone else an administrator.
+    let login =
+        zooid_node::auth::digest_of(zooid_config::Settings::default().digest_algorithm, OWNER);
+    let root = [
+        Acl::new(31, "world", "anyone"),
+        Acl::new(31, "digest", &login),
+    ];
+    owner.set_acl("/", &root, None).await.unwrap();
     let watched = format!("/private/{NAME}/watched");
     let _watch = owner.exists_watch(&watched).await.unwrap();
     let session = format!("{:#x}", owner.credentials().id);
@@ -451,9 +459,7 @@ async fn check(setup: Setup) {
             };
             let is_client = is_reachable && oracle.is_admitted;
             let is_owner = is_client && oracle.is_owner;
-            // The ACL of `/` is open, which counts for local callers that send credentials.
-            let is_administrator =
-                digest.is_some() && origin == Origin::Local && !setup.has_subtree_acl;
+            let is_administrator = digest == Some(OWNER) && !setup.has_subtree_acl;
             for (method, target, body, rule) in &routes {
                 let request = Request {
                     method,
@@ -469,17 +475,20 @@ async fn check(setup: Setup) {
                 };
                 let response = server.send(&request).await.unwrap();
                 let (is_allowed, shown) = match *rule {
-                    Public | Rule::PublicPaths => (true, None),
+                    Public => (true, None),
+                    Rule::PublicPaths => (true, is_administrator.then_some(NAME)),
                     Rule::SameOrigin => (origin != Origin::ForeignPage, None),
-                    Administrator => (is_administrator, None),
+                    Administrator => (is_administrator && origin != Origin::ForeignPage, None),
                     ClientAdministrator => (is_client && is_administrator, None),
                     AnyClient(secret) => (is_client, secret),
                     Owner(secret) => (is_owner, secret),
                 };
                 let may_see = |secret| match (*rule, secret) {
                     (AnyClient(_), USER) if target.starts_with("/v1/sessions") => is_administrator,
+                    // The public ACL of `/` names the user.
+                    (_, USER) if target.trim_end_matches('/') == "/v1/history" => is_client,
                     (AnyClient(_) | Owner(_), _) => is_owner,
-                    (Rule::PublicPaths, NAME) => true,
+                    (Rule::PublicPaths, NAME) => is_administrator,
                     _ => false,
                 };
                 let has = |secret: &str| response.body.contains(secret);
@@ -536,7 +545,9 @@ async fn check_secrets(
     ] {
         for (method, target, body, rule) in routes {
             let (is_allowed, shown) = match *rule {
-                Public | Rule::PublicPaths | Rule::SameOrigin => continue,
+                Public | Rule::SameOrigin => continue,
+                Rule::PublicPaths if is_valid => (true, Some(NAME)),
+                Rule::PublicPaths => continue,
                 Administrator => (is_valid, None),
                 _ if setup.access == Some("none")
                     || setup.access == Some("local") && origin != Origin::Local =>

@@ -123,7 +123,9 @@ async fn deleting_a_node_does_not_reopen_its_past() {
     check(&server).await;
 
     // The in-memory changes start at an old enough snapshot, so that readers now get all of this from the log.
-    server.get("/commands/snapshot", OWNER_HEADER).await;
+    let token = zooid_runtime::security::admin_token::AdminToken::read(dir.path()).unwrap();
+    let bearer = format!("Authorization: Bearer {}\r\n", token.secret.reveal());
+    server.get("/commands/snapshot", &bearer).await;
     let (server, client) = restart(server, client, dir.path(), 71).await;
     for snapshot in files(dir.path(), "snapshot.") {
         let file = File::open(snapshot).unwrap();
