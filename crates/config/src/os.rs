@@ -58,6 +58,11 @@ pub(crate) fn read_if_file(path: &Path) -> Option<io::Result<Vec<u8>>> {
     path.is_file().then(|| read(path))
 }
 
+/// Whether this user may not enter a directory above `path`.
+pub(crate) fn is_denied(path: &Path) -> bool {
+    std::fs::metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
 /// Returns the environment variables of the process that are valid UTF-8.
 pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os()

@@ -72,7 +72,7 @@ fn replace_files(config: &Config, dirs: &DataDirs, scratch: &Path) -> anyhow::Re
         let _ = fs::remove_dir_all(staging.data_dir());
         // The scratch directory may be readable by users who may not read the data.
         DirBuilder::new().mode(0o700).create(staging.data_dir())?;
-        fs::create_dir(staging.snap_dir())?;
+        crate::files::create_dirs(&staging.snap_dir())?;
         let staged = write(&staging)?;
         check_room(dirs, staged.len)?;
         anyhow::Ok(staged)

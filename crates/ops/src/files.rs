@@ -24,7 +24,9 @@ pub(crate) fn write_atomically(path: &Path, text: &str) -> io::Result<()> {
 
 /// Creates a directory and its parents.
 pub(crate) fn create_dirs(dir: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(dir).map_err(|error| with_owner(error, dir))
+    OsFileSystem
+        .create_dirs(dir)
+        .map_err(|error| with_owner(error, dir))
 }
 
 /// Adds the owner, the user and the remedy to a failure to create `path`.

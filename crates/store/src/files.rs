@@ -8,6 +8,9 @@ use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
+/// The permissions of a new directory before the umask. The files in it hold data that ACLs protect.
+const DIRECTORY_MODE: u32 = 0o770;
+
 /// A file system.
 ///
 /// A write is durable once [`File::sync_data`] returned; a name is durable once
@@ -15,7 +18,7 @@ use std::path::{Path, PathBuf};
 pub trait FileSystem: Send + Sync + fmt::Debug {
     /// The entries of a directory, in any order. Names that are not Unicode come with U+FFFD.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirectoryEntry>>;
-    /// Creates a directory and its parents; existing ones are fine.
+    /// Creates a directory and its parents, closed to other users. Existing ones stay as they are.
     fn create_dirs(&self, dir: &Path) -> io::Result<()>;
     /// What a path is, `None` if it is nothing.
     fn stat(&self, path: &Path) -> io::Result<Option<FileMetadata>>;
@@ -184,7 +187,11 @@ impl FileSystem for OsFileSystem {
     }
 
     fn create_dirs(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)
+        use std::os::unix::fs::DirBuilderExt;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(DIRECTORY_MODE)
+            .create(dir)
     }
 
     fn stat(&self, path: &Path) -> io::Result<Option<FileMetadata>> {

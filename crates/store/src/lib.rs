@@ -4,7 +4,7 @@
 //! and nodes, and a log entry's payload as opaque bytes with a zxid.
 //!
 //! - [`files`]: the file system interface, with a real and an in-memory implementation
-//! - [`layout`]: directories, file names and locking
+//! - [`layout`]: directories, file names and locking; [`inherited`]: the files that Apache ZooKeeper wrote
 //! - [`log`]: writing the transaction log; [`log_reader`]: reading one log file
 //! - [`scan`]: reading across log files and detecting gaps and torn tails; [`tail`]: reading the
 //!   log of a running server
@@ -32,6 +32,7 @@ pub mod epochs;
 pub mod error;
 mod extent;
 pub mod files;
+pub mod inherited;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;

@@ -4,6 +4,7 @@
 pub use crate::compat::purge::*;
 use crate::error::{IoContext, StoreError};
 use crate::files::FileSystem;
+use crate::inherited::{self, InheritedFiles};
 use crate::layout::{DataDirs, ZxidFile};
 use crate::snapshot::{DiscardingSink, passes_precheck, read_file};
 use std::path::{Path, PathBuf};
@@ -18,6 +19,8 @@ pub struct PurgeResult {
     pub removed: Vec<PathBuf>,
     /// Their total size in bytes, including padding.
     pub bytes: u64,
+    /// The number of inherited files that were moved to [`inherited::ARCHIVE_DIR`].
+    pub archived: usize,
     /// The zxid of the oldest retained valid snapshot; everything needed to recover from it is
     /// retained. `None` if no snapshot is valid, in which case nothing was removed.
     pub oldest_kept: Option<i64>,
@@ -90,6 +93,17 @@ impl Retention {
         &self,
         files: &dyn FileSystem,
         dirs: &DataDirs,
+        is_good: impl FnMut(&ZxidFile) -> bool,
+    ) -> Result<PurgeResult, StoreError> {
+        self.purge_keeping(files, dirs, &InheritedFiles::default(), is_good)
+    }
+
+    /// Like [`Retention::purge`], but removes none of the `inherited` files.
+    pub fn purge_keeping(
+        &self,
+        files: &dyn FileSystem,
+        dirs: &DataDirs,
+        inherited: &InheritedFiles,
         mut is_good: impl FnMut(&ZxidFile) -> bool,
     ) -> Result<PurgeResult, StoreError> {
         let snapshots = dirs.snapshots(files)?;
@@ -109,7 +123,17 @@ impl Retention {
         let Some(oldest) = purged.oldest_kept else {
             return Ok(purged);
         };
-        for old in self.expired(oldest, &snapshots, &dirs.logs(files)?) {
+        let logs = dirs.logs(files)?;
+        let expired = self.expired(oldest, &snapshots, &logs);
+        if expired.iter().all(|old| inherited.contains(old)) {
+            return Ok(purged);
+        }
+        for old in expired {
+            if inherited.contains(old) {
+                inherited::archive(files, old)?;
+                purged.archived += 1;
+                continue;
+            }
             files.remove(&old.path).on("remove", &old.path)?;
             purged.removed.push(old.path.clone());
             purged.bytes += old.len;

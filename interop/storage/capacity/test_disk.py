@@ -119,6 +119,18 @@ def test_overwriting_one_node_never_fills_the_disk(count, folder, mount):
             assert PURGED in server.log() and "damaged" not in server.log()
 
 
+def test_the_files_of_java_give_way_when_the_disk_needs_the_room(folder, mount):
+    with running(1, folder, mount) as [server]:
+        archive = Path(server.data, "version-2", "zooid-inherited")
+        archive.mkdir()
+        (archive / "log.1").write_bytes(VALUE * 20 * PER_MIB)
+        client = server.client()
+        overwrite(client, 4)
+        assert archive.exists()
+        overwrite(client, VOLUME_MIB)
+        assert not archive.exists() and FULL not in server.log()
+
+
 def test_locks_do_not_use_up_a_disk_that_cannot_be_purged(folder, mount):
     server = Server(folder, settings={"autopurge.purgeInterval": 0})
     mount(server.data, 24)

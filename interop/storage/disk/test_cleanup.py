@@ -1,13 +1,16 @@
 """Cleanup jobs and repairs at startup remove nothing that is still needed."""
 
+import os
 import subprocess
 from pathlib import Path
 
+import pytest
+from harness import wire
 from harness.ensemble import Ensemble
 from harness.expect import eventually, same
 from harness.server import AGAINST_JAVA, ZOOID, Server
 
-from .servers import contains, serve
+from .servers import contains, serve, wait_for_log
 
 __test__ = not AGAINST_JAVA
 
@@ -21,6 +24,63 @@ def keep_newest_three(server):
     for kind in ("log", "snapshot"):
         for path in list(files(server, kind).values())[:-3]:
             path.unlink(missing_ok=True)
+
+
+def write_snapshots(server, count):
+    client, wanted = server.client(), len(files(server, "snapshot")) + count
+
+    def write():
+        client.set("/", b"x")
+        return len(files(server, "snapshot")) >= wanted
+
+    eventually(write, "snapshots")
+    client.close()
+
+
+@pytest.mark.java
+def test_the_default_purge_keeps_only_the_files_of_java(folder):
+    settings = ("snapCount=4", "preAllocSize=64")
+    java = serve("j", folder, *settings)
+    write_snapshots(java, 5)
+    java.stop()
+    inherited = {path.name for kind in ("snapshot", "log") for path in files(java, kind).values()}
+    version_dir = Path(java.data, "version-2")
+
+    server = serve("z", folder, *settings)
+    write_snapshots(server, 6)
+    server.stop()
+    assert inherited <= set(os.listdir(version_dir))
+    server = serve("z", folder, *settings)
+    wait_for_log(server, "purged old snapshots and logs")
+    same(set(os.listdir(version_dir / "zooid-inherited")), inherited)
+    server.stop()
+    subprocess.run([ZOOID, "verify", server.data], check=True, capture_output=True)
+    same(serve("j", folder).read("/"), b"x")
+
+
+def test_a_server_inherits_none_of_its_own_files(folder):
+    for end in (Server.stop, Server.kill, Server.stop):
+        server = serve("z", folder, "snapCount=4", "preAllocSize=64")
+        assert not Path(server.data, "version-2", "zooid-inherited.list").exists()
+        server.client().pipeline([(wire.SET, wire.set_data("/", b"x"))] * 20)
+        end(server)
+
+
+def test_new_directories_are_closed_to_other_users(folder):
+    def run(*words):
+        subprocess.run([ZOOID, *words], check=True, cwd=folder, umask=0o022, capture_output=True)
+
+    server = Server(folder, "z", {"dataDir": f"{folder}/new/data", "dataLogDir": f"{folder}/new/log"})
+    server.prefix = ["sh", "-c", 'umask 022; exec "$@"', "sh"]
+    with server:
+        server.client().create("/a")
+    run("backup", "--backup", "backup", "--data-dir", "new/data", "--log-dir", "new/log")
+    run("restore", "--backup", "backup", "--data-dir", "new/restored")
+    Path(folder, "other.cfg").write_text(f"dataDir={folder}/new/initialized\n")
+    run("initialize", "--config", "other.cfg", "--force")
+    for name in ("data", "log", "restored", "initialized"):
+        for path in (Path(folder, "new", name), Path(folder, "new", name, "version-2")):
+            same(oct(path.stat().st_mode & 0o777), "0o750", str(path))
 
 
 def test_restarts_of_a_member_do_not_multiply_its_logs(folder):

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::{env, fs, io};
+use std::{env, io};
 
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
@@ -10,6 +10,7 @@ use rustyline::{Config, Editor};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use unicode_width::UnicodeWidthStr as _;
+use zooid_store::{FileSystem as _, OsFileSystem};
 
 use super::complete::Completion;
 use super::screen::SharedEditLine;
@@ -116,7 +117,7 @@ fn history_file() -> Option<PathBuf> {
     let state = state.filter(|directory| directory.is_absolute());
     let default = || Some(PathBuf::from(env::var_os("HOME")?).join(".local/state"));
     let directory = state.or_else(default)?.join("zooid");
-    fs::create_dir_all(&directory).ok()?;
+    OsFileSystem.create_dirs(&directory).ok()?;
     Some(directory.join("history"))
 }
 

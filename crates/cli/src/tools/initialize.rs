@@ -10,7 +10,7 @@ use clap::Args;
 use zooid_config::examine;
 use zooid_runtime::startup::claim;
 use zooid_store::layout::INITIALIZE;
-use zooid_store::{DataDirs, OsFileSystem};
+use zooid_store::{DataDirs, FileSystem as _, OsFileSystem};
 
 use super::stdout;
 use crate::server_config::Properties;
@@ -85,7 +85,7 @@ pub(super) fn run(args: &InitializeArgs) -> anyhow::Result<ExitCode> {
     if args.force {
         for dir in [dirs.snap_dir(), dirs.log_dir()] {
             fs::remove_dir_all(&dir)
-                .and_then(|()| fs::create_dir(&dir))
+                .and_then(|()| OsFileSystem.create_dirs(&dir))
                 .with_context(|| format!("cannot empty {}", dir.display()))?;
         }
     }

@@ -552,6 +552,10 @@ fn quorum(
             let any = membership.members.values().next()?;
             return Some(EnsembleConfig::read(v, any));
         }
+        MyId::Missing if os::is_denied(&data_dir.join("myid")) => v.problem(
+            None,
+            format!("{file}: permission denied: run as the owner of dataDir, or change its owner with chown -R"),
+        ),
         MyId::Missing => v.problem(None, format!("{file}: the file is missing: {expected}")),
         MyId::MinusOne => v.problem(None, format!("{file} holds -1: {expected}")),
         MyId::Number(id) if !membership.members.contains_key(&id) => v.problems.push(Problem {

@@ -51,7 +51,7 @@ pub fn check_settings(mut sources: ConfigSources) -> Vec<SettingIssue> {
         issues.extend((!config.purge.interval_is_set).then(|| SettingIssue {
             severity: Severity::Note,
             text: format!(
-                "autopurge.purgeInterval is not set: from its first start, Zooid deletes all but the newest {} \
+                "autopurge.purgeInterval is not set: of the files that it writes, Zooid keeps only the newest {} \
                  snapshots and their logs; set it to 0 if you keep or archive older files",
                 config.purge.retain
             ),

@@ -173,6 +173,7 @@ impl LogRetentionHold {
             &files,
             dirs,
             retained_snapshots,
+            purge::keeps_inherited(self.server.config()),
             retained_after,
             is_known_good,
         )

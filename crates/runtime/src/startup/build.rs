@@ -224,7 +224,10 @@ fn spawn_maintenance_tasks(
         let retain = config.purge.retain as usize;
         let (files, dirs, snapshots) = (files.clone(), dirs.clone(), snapshots.clone());
         let member = config.ensemble.is_some().then(|| inbox.clone());
-        tokio::spawn(purge::run(files, dirs, snapshots, retain, interval, member));
+        let keeps = purge::keeps_inherited(config);
+        tokio::spawn(purge::run(
+            files, dirs, snapshots, retain, keeps, interval, member,
+        ));
     }
 }
 

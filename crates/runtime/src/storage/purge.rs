@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use zooid_config::{Config, Extensions};
+use zooid_store::inherited::{self, InheritedFiles};
 use zooid_store::layout::ZxidFile;
 use zooid_store::{DataDirs, FileSystem, purge};
 
@@ -22,6 +23,42 @@ pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) fn period(config: &Config, extensions: &Extensions) -> Option<Duration> {
     let default = (!config.purge.interval_is_set).then_some(DEFAULT_INTERVAL);
     extensions.purge_interval.or(default)
+}
+
+/// Whether the periodic purge keeps the files that Apache ZooKeeper wrote, which it would have kept too.
+pub(crate) fn keeps_inherited(config: &Config) -> bool {
+    !config.purge.interval_is_set
+}
+
+/// Runs `open`, and then lists the files that Apache ZooKeeper wrote. Only the record that `open` replaces shows which
+/// those are, but a refused start must change nothing.
+pub(crate) fn track_inherited<T, E>(
+    files: &dyn FileSystem,
+    dirs: &DataDirs,
+    open: impl FnOnce() -> Result<T, E>,
+) -> Result<T, E> {
+    let found = InheritedFiles::find(files, dirs);
+    let opened = open()?;
+    if let Err(error) = found.and_then(|found| found.store(files, dirs)) {
+        tracing::warn!(%error, "cannot list the files that Apache ZooKeeper wrote");
+    }
+    Ok(opened)
+}
+
+/// Removes the archived files of Apache ZooKeeper because space is low. Returns whether there were any.
+pub(crate) fn remove_archives(files: &dyn FileSystem, dirs: &DataDirs) -> bool {
+    let removed = inherited::remove_archives(files, dirs)
+        .inspect_err(
+            |error| tracing::warn!(%error, "cannot remove the files that Apache ZooKeeper wrote"),
+        )
+        .unwrap_or(0);
+    if removed > 0 {
+        tracing::warn!(
+            removed,
+            "removed the files that Apache ZooKeeper wrote to free disk space"
+        );
+    }
+    removed > 0
 }
 
 /// Returns how many snapshots a nearly full disk may be left with, or `None` if purging is disabled.
@@ -79,6 +116,7 @@ pub async fn run(
     dirs: DataDirs,
     snapshots: Arc<Snapshotter>,
     retain: usize,
+    keeps_inherited: bool,
     interval: Duration,
     member: Option<UnboundedSender<MemberInput>>,
 ) {
@@ -88,7 +126,7 @@ pub async fn run(
         let snapshots = snapshots.clone();
         let needed = snapshots.shared.feed.log_retained_after();
         let known = move |file: &ZxidFile| snapshots.is_known_good(file);
-        once(&files, &dirs, retain, needed, known).await;
+        once(&files, &dirs, retain, keeps_inherited, needed, known).await;
         if let Some(member) = &member
             && let Some(first) = log_start(&dirs, &*files)
         {
@@ -128,16 +166,32 @@ pub async fn once(
     files: &Arc<dyn FileSystem>,
     dirs: &DataDirs,
     retain: usize,
+    keeps_inherited: bool,
     needed: Option<i64>,
     known: impl Fn(&ZxidFile) -> bool + Send + 'static,
 ) {
     let (files, dirs) = (files.clone(), dirs.clone());
     let done = tokio::task::spawn_blocking(move || {
-        purge::purge_before(&*files, &dirs, retain, needed, |file| {
+        let inherited = match keeps_inherited {
+            true => InheritedFiles::read(&*files, &dirs)?,
+            false => InheritedFiles::default(),
+        };
+        let retention = purge::Retention::new(retain.max(purge::MIN_RETAIN), needed);
+        retention.purge_keeping(&*files, &dirs, &inherited, |file| {
             known(file) || purge::verify(&*files, file)
         })
     })
     .await;
+    if let Ok(Ok(purged)) = &done
+        && purged.archived > 0
+    {
+        let (files, to) = (purged.archived, inherited::ARCHIVE_DIR);
+        tracing::info!(
+            files,
+            to,
+            "moved the files that Apache ZooKeeper wrote to a subdirectory of version-2"
+        );
+    }
     match done {
         Ok(Ok(purged)) if purged.removed.is_empty() => {}
         Ok(Ok(purged)) => tracing::info!(

@@ -29,6 +29,7 @@ use zooid_config::Config;
 use zooid_node::capacity::Level;
 use zooid_node::disk::Disk;
 use zooid_node::{ServerState, ServingMode};
+use zooid_store::inherited::find_archive;
 use zooid_store::purge::Retention;
 use zooid_store::{DataDirs, StoreError};
 use zooid_tree::Tree;
@@ -366,13 +367,14 @@ impl SpaceReclaimer {
         let logs = self.dirs.logs(&**disk.files()).unwrap_or_default();
         let covered = disk.release_covered_logs(&logs);
         let needed = self.shared.feed.log_retained_after();
+        // Every purge for space removes the archives first.
+        let has_archive = find_archive(&**disk.files(), &self.dirs.log_dir()).is_some();
         let step = |count: usize| {
             let mut retention = Retention::new(count, needed);
             if let Some((snapshot, log)) = covered {
                 retention = retention.with_covered_logs(snapshot, log);
             }
-            retention
-                .removes_any(&snapshots, &logs)
+            (has_archive || retention.removes_any(&snapshots, &logs))
                 .then_some((count.min(snapshots.len()), retention))
         };
         let steps: Vec<_> = retain.rev().filter_map(step).collect();

@@ -34,7 +34,7 @@ impl AuditFile {
     /// Opens the file, creating it and its directory if necessary.
     pub(super) fn open(path: &Path, rotation: RotationPolicy) -> io::Result<AuditFile> {
         if let Some(dir) = path.parent() {
-            std::fs::create_dir_all(dir)?;
+            zooid_store::FileSystem::create_dirs(&zooid_store::OsFileSystem, dir)?;
         }
         let file = OpenOptions::new().append(true).create(true).open(path)?;
         let found = file.metadata()?;

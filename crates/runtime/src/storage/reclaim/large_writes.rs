@@ -110,6 +110,10 @@ impl RoomMaker {
     /// Runs one purge that keeps `count` snapshots, and returns whether it has removed anything.
     pub(super) fn purge(&self, count: usize, retention: Retention) -> bool {
         let (files, dirs) = (&*self.files, &self.dirs);
+        if purge::remove_archives(files, dirs) {
+            crate::platform::settle_free_space(dirs.data_log_dir());
+            return true;
+        }
         // A snapshot that becomes the only one is always read back.
         let is_good =
             |file: &_| count > 1 && self.snapshots.is_known_good(file) || verify(files, file);
@@ -125,6 +129,12 @@ impl RoomMaker {
     /// Purges as little as is needed to write `bytes` to `dataDir`.
     fn make_room(&self, bytes: u64) {
         let needed = self.snapshots.shared.feed.log_retained_after();
+        if self.retain.is_some()
+            && free(self.dirs.data_dir()) < bytes + FULL_BYTES
+            && purge::remove_archives(&*self.files, &self.dirs)
+        {
+            crate::platform::settle_free_space(self.dirs.data_dir());
+        }
         for count in self.retain.clone().into_iter().flatten().rev() {
             if free(self.dirs.data_dir()) >= bytes + FULL_BYTES {
                 return;
