@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use zooid_config::internal::parse_extensions;
+use zooid_config::internal::{autocreates_with_all_voters, parse_extensions};
 use zooid_config::{Config, ConfigError, ConfigSources, SystemProperty};
 
 /// `UPDATE_DOCS=1 cargo test -p zooid-config --test it manual::` writes the page.
@@ -75,7 +75,10 @@ fn effective_values(mut config: Config) -> impl PartialEq {
         parse_extensions(&config).failure_timeout_ms,
         parse_extensions(&config).linearizable_reads,
         config.metrics_https(),
+        autocreates_with_all_voters(&config),
     );
+    // The field has Java's reading of `all-voters`.
+    config.db_autocreate |= autocreates_with_all_voters(&config);
     config.initial_text.clear();
     config.properties.clear();
     config.sasl.properties = Default::default();

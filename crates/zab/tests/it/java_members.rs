@@ -6,7 +6,7 @@ use zooid_zab::{Peer, Sid};
 
 use crate::world::World;
 
-/// Three Zooid voters with a rule. Server 3 leads.
+/// Three Zooid voters with a rule. Server 3 leads, and no observer has started.
 fn protected(observers: i64, observer_master_port: u16) -> World {
     let mut world = World::with(3, observers, |it| {
         it.observer_master_port = observer_master_port;
@@ -16,7 +16,7 @@ fn protected(observers: i64, observer_master_port: u16) -> World {
         server.options.provenance = Some(Provenance::default());
         server.prepare = |peer: &mut Peer| peer.set_enforces_subtree_acls(true);
     }
-    world.start_all();
+    (1..=3).for_each(|sid| world.start(sid));
     assert_eq!(world.settle(10_000), 3);
     world
 }
@@ -65,6 +65,8 @@ fn a_java_observer_stays_out_under_a_leader_and_an_observer_master() {
         let mut world = protected(1, observer_master_port);
         roll_back(&mut world, 4);
         assert_stays_out(&mut world, 4);
+        let disk = &world.servers[&4].disk;
+        assert_eq!((disk.accepted, disk.current), (1, 0));
     }
 }
 
