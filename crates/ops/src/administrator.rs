@@ -80,8 +80,8 @@ pub struct Administrator {
     security: Security,
     auth: Vec<(String, Vec<u8>)>,
     local_config: Option<Config>,
-    /// Set if the local member is reached on its plaintext port, and the others over TLS.
-    other_hosts: Option<member_tls::OtherHosts>,
+    /// The other members' TLS port, if only the local member is reached on its plaintext port.
+    secure_port: Option<u16>,
     session: OnceCell<Client>,
     /// The time and the result of the last attempt to store a temporary credential.
     delegation: Mutex<Option<(Instant, Result<AdminSecret, String>)>>,
@@ -102,14 +102,14 @@ impl Administrator {
             )
         })?;
         let own_host = token.address.ip().to_string();
-        let (other_hosts, tls) = match token.uses_tls {
+        let (secure_port, tls) = match token.uses_tls {
             true => (None, Some(member_tls::for_all(&config, own_host, tls)?)),
             false => member_tls::for_other_hosts(&config, own_host, tls).unzip(),
         };
         let security = Security { tls, login: None }.with_administrator(token.secret);
         Ok(Administrator {
             local_config: Some(config),
-            other_hosts,
+            secure_port,
             ..Administrator::remote(&token.address.to_string(), security, Vec::new())
         })
     }
@@ -125,7 +125,7 @@ impl Administrator {
             security,
             auth,
             local_config: None,
-            other_hosts: None,
+            secure_port: None,
             session: OnceCell::new(),
             delegation: Mutex::new(None),
         }
@@ -174,7 +174,7 @@ impl Administrator {
         }
         let security = self.ensemble_security().await;
         let security = security.unwrap_or_else(|_| self.without_token());
-        self.ensemble_prober(security).await
+        self.prober_with(&self.servers, security)
     }
 
     /// Returns a prober that has only a remote caller's own login.
@@ -183,14 +183,6 @@ impl Administrator {
     /// An address is invalid.
     pub fn login_prober(&self) -> anyhow::Result<Prober> {
         self.prober_with(&self.servers, self.without_token())
-    }
-
-    async fn ensemble_prober(&self, security: Security) -> anyhow::Result<Prober> {
-        let mut servers = vec![self.servers.clone()];
-        if let (Some(others), Some(config)) = (&self.other_hosts, &self.local_config) {
-            servers.extend_from_slice(others.plaintext_members(config).await);
-        }
-        self.prober_with(&servers.join(","), security)
     }
 
     fn prober_with(&self, servers: &str, security: Security) -> anyhow::Result<Prober> {
@@ -319,7 +311,7 @@ impl Administrator {
     }
 
     pub(crate) fn secure_port(&self) -> Option<u16> {
-        Some(self.other_hosts.as_ref()?.secure_port)
+        self.secure_port
     }
 
     pub(crate) fn session_id(&self) -> Option<i64> {
@@ -388,7 +380,7 @@ impl Administrator {
         credentials::store(session, name, secret, duration).await?;
         let security = self.security.clone().with_administrator(secret.clone());
         let mut waits = JoinSet::new();
-        let mut prober = self.ensemble_prober(security.clone()).await?;
+        let mut prober = self.prober_with(&self.servers, security.clone())?;
         for member in prober.collect(ProbeDepth::All).await.members() {
             if member.report.is_ok() {
                 waits.spawn(timeout(

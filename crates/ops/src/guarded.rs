@@ -83,7 +83,7 @@ pub(crate) fn explain(error: Error) -> anyhow::Error {
     match error.code() {
         Some(ErrorCode::NoAuth) => anyhow!(
             "only an administrator can do this: run it on a member's host with its --config or --data-dir, \
-             or select a --context from zooid admin add"
+             or select a --context from zooid admin add. With --cert, pass its --admin-file too"
         ),
         Some(ErrorCode::InvalidAcl) => anyhow!(
             "the leader does not support rules and credentials: it runs Apache ZooKeeper or an earlier Zooid release; \

@@ -236,10 +236,31 @@ fn merge_layers(
             }
         }
     }
+    drop_replaced_login(&mut layers, context_index);
     let with_servers = layers.iter().find(|(layer, _)| layer.servers.is_some());
     let origin = with_servers.map_or(SettingOrigin::Default, |(_, origin)| *origin);
     let profiles = layers.into_iter().map(|(profile, _)| profile);
     Ok((profiles.fold(Profile::default(), Profile::or), origin))
+}
+
+/// Removes the context's login if the certificate in use comes from a flag or a variable. The command would otherwise have the
+/// rights of both.
+fn drop_replaced_login(layers: &mut [(Profile, SettingOrigin)], context_index: usize) {
+    let certified = layers.iter().position(|it| it.0.certificate.is_some());
+    if context_index >= layers.len() || certified.is_none_or(|index| index == context_index) {
+        return;
+    }
+    let identity = &layers[context_index].0.identity;
+    let is_named_again = layers
+        .iter()
+        .filter(|it| it.0.identity == *identity)
+        .count()
+        > 1;
+    let context = &mut layers[context_index].0;
+    (context.admin_file, context.auth) = (None, Vec::new());
+    if !is_named_again {
+        (context.identity, context.password) = (None, None);
+    }
 }
 
 /// Replaces each bare host name with its address in `listed`.

@@ -55,7 +55,12 @@ pub(crate) fn load(
         bail!("--password-file requires --sasl USER");
     }
     let security = Security { tls, login };
-    Ok(match profile.admin_secret()? {
+    // A key store in the Java settings on the command line replaces the context's secret, as `--cert` does.
+    let is_from_flags =
+        has_java_flags && profile.client_configuration == flags.client_configuration;
+    let has_own_keys = uses_tls && is_from_flags && java.tls()?.keys.is_some();
+    let administrator = if has_own_keys { flags } else { profile };
+    Ok(match administrator.admin_secret()? {
         Some(secret) => security.with_administrator(secret),
         None => security,
     })

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::connection::timeout_warning;
 use crate::context::{Context, ContextFile};
-use crate::layers::Environment;
+use crate::layers::{self, Environment};
 use crate::{Connection, ConnectionArgs, HttpArgs, HttpConnection, SettingOrigin};
 
 /// A context file in format version 1. Later releases must keep reading it.
@@ -138,6 +138,63 @@ fn the_current_context_does_not_apply_to_other_servers() {
         .resolve("", "--context prod --server prod2:2181")
         .unwrap();
     assert_eq!(explicit.auth.len(), 1);
+}
+
+#[test]
+fn a_certificate_replaces_the_login_of_the_context() {
+    let home = TestHomeDir::with(
+        r#"{"version": 1, "current": "prod", "contexts": [
+            {"name": "prod", "server": "a:1", "admin_file": "token", "auth_file": "auth", "sasl": "bob", "password_file": "bob"},
+            {"name": "tls", "server": "a:1", "admin_file": "token", "cert": "admin.pem"}
+        ]}"#,
+    );
+    // The administrator's secret, the credentials, the user and the password.
+    for (variables, flags, context, expected) in [
+        ("", "", None, [true; 4]),
+        ("", "--cert app.pem", None, [false; 4]),
+        ("ZOOID_CERT=app.pem", "", None, [false; 4]),
+        ("ZOOID_CERT=app.pem", "", Some("prod"), [false; 4]),
+        (
+            "ZOOID_AUTH=digest:a:b",
+            "--cert app.pem",
+            None,
+            [false, true, false, false],
+        ),
+        (
+            "",
+            "--cert app.pem --sasl bob",
+            None,
+            [false, false, true, true],
+        ),
+        (
+            "",
+            "--cert app.pem --sasl ann",
+            None,
+            [false, false, true, false],
+        ),
+        (
+            "",
+            "--cert app.pem --admin-file own",
+            None,
+            [true, false, false, false],
+        ),
+        ("", "", Some("tls"), [true, false, false, false]),
+    ] {
+        let args = ConnectionArgs::parse(&words(flags)).unwrap();
+        let merged = layers::merge(
+            args.session.flags(None),
+            context,
+            &home.environment(variables),
+        );
+        let (it, _) = merged.unwrap();
+        let actual = [
+            it.admin_file.is_some(),
+            !it.auth.is_empty(),
+            it.identity.is_some(),
+            it.password.is_some(),
+        ];
+        assert_eq!(actual, expected, "{variables} {flags} {context:?}");
+    }
 }
 
 #[test]

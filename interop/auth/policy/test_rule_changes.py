@@ -107,8 +107,11 @@ def test_a_change_names_the_clients_that_lose_access(deploy):
 def test_a_rule_that_matches_nothing_gets_a_warning(deploy):
     d = deploy(members=1, secure=True, login=APP)
     d.zooid("create", "/kafka")
+    refused = d.zooid("subtree-acl", "set", "/kafka/*", "sasl:app:r", "--force", check=False)
+    assert refused.returncode == 1 and "* is not a wildcard. A rule at /kafka covers" in " ".join(refused.stderr.split())
+    d.zooid("create", "/literal*")
+    acl(d, "set", "/literal*", "sasl:app:r", "--dry-run")
     for path, entry, warning in [
-        ("/kafka/*", "sasl:app:r", "* is not a wildcard. A rule at /kafka covers"),
         ("/kafak", "sasl:app:r", "there is no node /kafak"),
         ("/kafka", "x509:O = Example, CN = a:r", "probably x509:CN=a,O=Example"),
         ("/kafka", "ip:0.0.0.0:r", "ip:0.0.0.0/0"),

@@ -1,9 +1,10 @@
-//! Recognises unknown keys that look like security settings.
+//! Recognises unknown keys that look like security settings, and mistakes that would switch a login or TLS off.
 //!
 //! Such a key is misspelt, or comes from a newer Apache ZooKeeper. Either way, ignoring it can admit
 //! clients that the operator meant to reject.
 
 use crate::keys::lookup::{is_key, nearest};
+use crate::keys::table::Key;
 use crate::problem::{Warning, WarningSeverity};
 
 /// A name is security-related if one of its words starts with one of these.
@@ -17,6 +18,36 @@ const JVM_NAMESPACES: [&str; 7] = ["com.", "io.", "java.", "javax.", "jdk.", "or
 /// Marks the warning, because the released [`Warning`] has no field for its kind.
 pub(crate) const NOT_ENFORCED: &str =
     "looks like a security setting, which this server does not enforce: correct or remove it";
+
+/// The keys that require a login or TLS. Java ignores a mistake in one of them, and then admits everyone.
+pub(crate) const REQUIREMENTS: [Key; 12] = [
+    Key::SessionRequireClientSaslAuth,
+    Key::EnforceAuthEnabled,
+    Key::SecretPasswords,
+    Key::QuorumSaslEnable,
+    Key::QuorumSaslLearnerRequire,
+    Key::QuorumSaslServerRequire,
+    Key::SslQuorum,
+    Key::SecureClientPort,
+    Key::AdminForceHttps,
+    Key::AdminNeedClientAuth,
+    Key::MetricsHttpsPort,
+    Key::MetricsNeedClientAuth,
+];
+
+/// The one of the [`REQUIREMENTS`] that has this name in any case.
+pub(crate) fn requirement_named(name: &str) -> Option<Key> {
+    let mut keys = REQUIREMENTS.into_iter();
+    keys.find(|key| key.spec().name.eq_ignore_ascii_case(name))
+}
+
+/// Whether a value clearly switches a setting off, so that ignoring it does no harm.
+pub(crate) fn means_off(text: &str) -> bool {
+    let words = ["false", "no", "off", "0", ""];
+    words
+        .iter()
+        .any(|word| text.trim().eq_ignore_ascii_case(word))
+}
 
 /// Whether a `zoo.cfg` key or a full property name is unknown and looks like a security setting.
 pub fn is_unknown_security_key(name: &str) -> bool {

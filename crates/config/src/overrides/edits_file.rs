@@ -1,4 +1,4 @@
-//! Defines the format of the file in `dataDir` that lets a member undo an edit, and recognise a repeated `--unset`.
+//! Defines the format of the file in `dataDir` that lets a member undo an edit, and recognise a retired password or a repeated `--unset`.
 //!
 //! The other saved files have the values in force, so a release that ignores this one starts with the same values.
 //!
@@ -33,6 +33,9 @@ pub(crate) fn format(all: [&Layers; 2], unset: &BTreeSet<String>) -> Vec<u8> {
             // Writing to a `String` cannot fail. The name comes last, because it may contain spaces.
             let _ = writeln!(text, "{kind} {state:x} {line} {saved} {name}");
         }
+        for (name, line) in &layers.retired {
+            let _ = writeln!(text, "retired {line:x} {name}");
+        }
     }
     text.extend(unset.iter().map(|name| format!("unset {name}\n")));
     match text.is_empty() {
@@ -63,6 +66,18 @@ pub(crate) fn read_originals(text: &[u8], layers: &mut Layers) {
     };
     let records = records(text, word(layers.kind));
     layers.originals = records.iter().filter_map(|it| parse(it)).collect();
+}
+
+/// Returns the users' lines that commands have replaced. Each record is `FINGERPRINT NAME`.
+pub(crate) fn read_retired(text: &[u8]) -> BTreeSet<(String, u64)> {
+    let parse = |record: String| {
+        let (line, name) = record.split_once(' ')?;
+        Some((name.to_owned(), u64::from_str_radix(line, 16).ok()?))
+    };
+    records(text, "retired")
+        .into_iter()
+        .filter_map(parse)
+        .collect()
 }
 
 /// Returns the keys that were unset on this member.

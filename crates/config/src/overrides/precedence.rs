@@ -17,6 +17,7 @@
 //! | marker | the ID and the version of the policy that a file includes |
 //! | saved value | the value of a name in the server's own file |
 //! | held | the policy has an entry that replaces the line |
+//! | retired | a user's line that a command has replaced. It never counts as an edit again |
 //! | to settle | to turn the values in force under a committed policy into the saved values |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +90,8 @@ pub(crate) struct Layers {
     pub(crate) saved: Option<MarkedLines>,
     /// The names with a pending edit, which `last_read` and `saved` already include.
     pub(crate) originals: BTreeMap<String, Original>,
+    /// The retired lines, each as a user and a fingerprint.
+    pub(crate) retired: BTreeSet<(String, u64)>,
     /// Whether `file` has no content at all, as while a tool writes it or after one has failed.
     pub(crate) is_blank: bool,
     /// The lines that a start takes for the default, as Java does.
@@ -138,6 +141,7 @@ impl Layers {
             file,
             saved,
             originals: BTreeMap::new(),
+            retired: BTreeSet::new(),
             is_blank: false,
             misspelt: BTreeSet::new(),
         }
@@ -176,15 +180,39 @@ impl Layers {
         self.current_line(name, policy) != self.original_line(name)
     }
 
-    /// The fingerprint of the operator's line. A misspelt line or a blank file counts as unchanged, so that a mistake
-    /// ends no override.
+    /// The fingerprint of the operator's line. A misspelt line, a retired line or a blank file counts as unchanged, so that a
+    /// mistake ends no override.
     fn current_line(&self, name: &str, policy: &Policy) -> Option<u64> {
         // Only a held name has an override to protect. For the others, a blank file deletes the line.
         let is_blanked = self.is_blank && self.held(name, policy).is_some();
-        if is_blanked || self.misspelt.contains(name) {
+        if is_blanked || self.misspelt.contains(name) || self.is_retired(name, policy) {
             return self.original_line(name);
         }
         self.fingerprint(self.line(name))
+    }
+
+    /// Whether the operator's line is a password that a command has replaced, and that the policy has not returned to.
+    fn is_retired(&self, name: &str, policy: &Policy) -> bool {
+        let (Some(line), Some(held)) = (self.fingerprint(self.line(name)), self.held(name, policy))
+        else {
+            return false;
+        };
+        self.fingerprint(held) != Some(line) && self.retired.contains(&(name.to_owned(), line))
+    }
+
+    /// Retires the original line of each user whose password a command has set or removed.
+    fn retire_lines(&mut self, policy: &Policy) {
+        if self.kind != NameKind::User {
+            return;
+        }
+        for (name, entry) in &policy.users {
+            let replaced = self.original_line(name).filter(|_| !entry.is_edit);
+            self.retired
+                .extend(replaced.map(|line| (name.clone(), line)));
+            if let Some(current) = self.fingerprint(entry.value.as_deref()) {
+                self.retired.remove(&(name.clone(), current));
+            }
+        }
     }
 
     /// The fingerprint of the operator's line before any pending edit.
@@ -360,8 +388,11 @@ impl Layers {
             };
             (name, original)
         });
-        self.originals = originals.collect();
-        self.last_read = last_read;
+        let originals = originals.collect();
+        // A command replaces both the line from before a pending edit, and the line that this call makes the original.
+        self.retire_lines(policy);
+        (self.originals, self.last_read) = (originals, last_read);
+        self.retire_lines(policy);
         // Until a command has changed a name of this kind, the operator's file has everything.
         let needs_own_file = self.saved.is_some() || !self.entries(policy).is_empty();
         if needs_own_file {

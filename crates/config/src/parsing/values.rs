@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::keys::registry::{
     ParseFailurePolicy, ParsedValue, SettingScope, SupportLevel, ValueType,
 };
-use crate::keys::security_keys::describe_unknown;
+use crate::keys::security_keys::{REQUIREMENTS, describe_unknown, means_off, requirement_named};
 use crate::keys::table::{KEYS, Key, KeySpec};
 use crate::parsing::jvm::SystemProperties;
 use crate::problem::{Problem, PropertySource, ValueOrigin, Warning, WarningSeverity};
@@ -38,6 +38,8 @@ pub(crate) struct Values {
     /// A key that Java would not recognise. It is reported as a likely cause if there are other
     /// errors.
     pub(crate) lost: Option<Problem>,
+    /// The values of unknown names that differ only in case from a key that requires a login or TLS.
+    miscased: Vec<(Key, Value)>,
     /// The one among `warnings` that says that SASL has no users. A reload drops it if the policy has some.
     pub(crate) no_users_warning: Option<Warning>,
     /// [`ConfigSources::is_afar`](crate::Sources::is_afar).
@@ -141,6 +143,7 @@ impl Values {
             lookup::find(&key)
         };
         let Some(spec) = found else {
+            self.note_miscased(&key, &value, &origin);
             // Java passes all `metricsProvider.*` keys to the provider instead.
             if !key.starts_with("metricsProvider.") {
                 self.properties.insert(format!("zookeeper.{key}"), value);
@@ -301,6 +304,7 @@ impl Values {
             }
             Some(spec) => format!("has no effect; use -D{}=… instead", spec.properties()[0]),
             None if short.is_some() || is_command_line => {
+                self.note_miscased(short.unwrap_or(&name), &value, &origin);
                 let nearest = lookup::nearest(short.unwrap_or(&name));
                 let nearest = nearest.map(|near| property_name(&near));
                 let (level, text) = describe_unknown(&name, nearest.as_deref());
@@ -377,6 +381,27 @@ impl Values {
                 self.warn_if_password_exposed(spec, &value);
             }
         }
+        self.reject_miscased();
+    }
+
+    fn note_miscased(&mut self, name: &str, text: &str, origin: &ValueOrigin) {
+        if let Some(key) = requirement_named(name).filter(|_| !means_off(text)) {
+            let (name, text, origin) = (name.to_owned(), text.to_owned(), origin.clone());
+            self.miscased.push((key, Value { name, text, origin }));
+        }
+    }
+
+    /// Reports each key in the wrong case as an error, unless the right key has the same value.
+    fn reject_miscased(&mut self) {
+        for (key, value) in std::mem::take(&mut self.miscased) {
+            if !(self.text(key)).is_some_and(|it| it.eq_ignore_ascii_case(&value.text)) {
+                let text = format!(
+                    "keys are case-sensitive, so this would not be enforced: write {}, or remove it",
+                    key.spec().name
+                );
+                self.problem_value(key.spec(), &value, text);
+            }
+        }
     }
 
     /// Warns about a password on the command line, where every local user can read it.
@@ -423,6 +448,13 @@ impl Values {
                 None
             }
         };
+        let reads_as_off = parsed == Some(ParsedValue::Bool(false)) && !means_off(&value.text);
+        // The extensions reject any such value of `SecretPasswords`.
+        if reads_as_off && REQUIREMENTS.contains(&spec.key) && spec.key != Key::SecretPasswords {
+            let text =
+                "only true switches it on, so this would not be enforced: write true or false";
+            return self.problem_value(spec, value, text);
+        }
         if let Some(parsed) = &parsed {
             let text = match (surprising_interpretation(spec, &value.text, parsed), &hint) {
                 (Some(text), _) => Some(explained(text)),

@@ -109,6 +109,9 @@ directories that a running server holds, contacts no KDC, and does not read the 
 
 An unknown key causes a warning that suggests the closest known key. If it looks like a security setting, the server
 logs an error and still starts, `zooid doctor -c` warns, and `zooid migrate plan` reports a blocker.
+
+The server does not start if a key that requires a login or TLS is written in the wrong case, or has a value such as `yes` that
+Apache ZooKeeper reads as off. Such keys include `sessionRequireClientSASLAuth`, `enforce.auth.enabled`, `sslQuorum` and `admin.forceHttps`.
 ";
 
 const UNSUPPORTED_HEADING: &str = "

@@ -177,6 +177,29 @@ fn deleting_an_overridden_user_changes_nothing_and_warns() {
 }
 
 #[test]
+fn a_password_that_a_command_has_replaced_returns_only_through_a_command() {
+    let (mut host, mut policy) = (Host::new(), new_policy());
+    let edit = |host: &mut Host, policy: &Policy, line: u8| {
+        host.edit(&[("ann", line)].into());
+        host.start(policy);
+        host.value("ann", policy)
+    };
+    let password = |value| Some(text_of("ann", value));
+    edit(&mut host, &policy, 1);
+    command(&mut policy, "ann", password(2));
+    host.follow(&policy);
+    assert_eq!(edit(&mut host, &policy, 3), password(3));
+    for current in [password(4), None, password(1)] {
+        command(&mut policy, "ann", current.clone());
+        host.follow(&policy);
+        for retired in [3, 1, 3] {
+            assert_eq!(edit(&mut host, &policy, retired), current);
+        }
+    }
+    assert_eq!(edit(&mut host, &policy, 5), password(5));
+}
+
+#[test]
 fn a_line_that_all_members_have_deleted_or_corrected_applies_when_it_returns() {
     for between in [Values::new(), [("maxCnxns", 2)].into()] {
         let (mut hosts, mut policy) = ([(); 3].map(|()| Host::new()), new_policy());

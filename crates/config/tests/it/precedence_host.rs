@@ -75,12 +75,15 @@ pub(crate) fn adopt(hosts: &mut [Host], policy: &mut Policy) {
         };
         completed.retain(|name| lines.contains_key(name) && !is_overridden(name));
     }
-    let edited = members[0].pending_edits(policy).settings;
+    let edited = members[0].pending_edits(policy);
     for (name, value) in changes {
         command(policy, &name, value);
-        if let Some(entry) = policy.settings.get_mut(&name) {
-            entry.is_edit = edited.contains_key(&name);
-        }
+        let entry = policy
+            .settings
+            .get_mut(&name)
+            .or(policy.users.get_mut(&name));
+        entry.unwrap().is_edit =
+            edited.settings.contains_key(&name) || edited.users.contains_key(&name);
     }
     for name in &completed {
         policy.version += 1;

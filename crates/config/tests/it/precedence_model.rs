@@ -28,6 +28,10 @@ struct Member {
     original: Values,
     /// The names that have changed since it has last run.
     missed: BTreeSet<&'static str>,
+    /// `original` when it has last followed the policy.
+    settled: Values,
+    /// The users' lines that commands have replaced.
+    retired: BTreeSet<(&'static str, u8)>,
 }
 
 fn put(values: &mut Values, name: &'static str, value: Option<u8>) {
@@ -57,7 +61,44 @@ impl Model {
     /// The line and the original line.
     fn lines(&self, at: usize, name: &str) -> [Option<u8>; 2] {
         let member = &self.members[at];
-        [&member.read, &member.original].map(|it| it.get(name).copied())
+        let [line, original] = [&member.read, &member.original].map(|it| it.get(name).copied());
+        [
+            if self.is_retired(at, name) {
+                original
+            } else {
+                line
+            },
+            original,
+        ]
+    }
+
+    fn is_retired(&self, at: usize, name: &str) -> bool {
+        let member = &self.members[at];
+        let line = member.read.get(name).copied();
+        let mut retired = member.retired.iter();
+        self.held(name) != Some(line) && retired.any(|it| it.0 == name && Some(it.1) == line)
+    }
+
+    /// Lets a running member follow the policy.
+    fn settle(&mut self, at: usize) {
+        for name in NAMES.into_iter().filter(|name| is_user(name)) {
+            let (is_retired, held) = (self.is_retired(at, name), self.held(name).flatten());
+            let member = &mut self.members[at];
+            let before = member.settled.get(name).copied();
+            if is_retired && member.missed.contains(name) {
+                put(&mut member.original, name, before);
+            }
+            if self.by_command.contains(name) {
+                let lines = before.into_iter().chain(member.original.get(name).copied());
+                member.retired.extend(lines.map(|it| (name, it)));
+            }
+            member
+                .retired
+                .retain(|it| it.0 != name || Some(it.1) != held);
+        }
+        let member = &mut self.members[at];
+        member.settled = member.original.clone();
+        member.missed.clear();
     }
 
     fn is_edited(&self, at: usize, name: &str) -> bool {
@@ -110,8 +151,8 @@ impl Model {
             let agree =
                 all(&|at, name| self.local_override(at, name) == self.local_override(0, name));
             let have_same_line = all(&|at, name| {
-                let is_same =
-                    self.held(name).is_none() || self.lines(at, name)[0] == self.lines(0, name)[0];
+                let is_same = self.held(name).is_none()
+                    || self.members[at].read.get(name) == self.members[0].read.get(name);
                 is_same && self.local_override(at, name).is_none()
             });
             let is_pending = (0..3)
@@ -165,6 +206,7 @@ impl Model {
         value: Option<Option<u8>>,
     ) {
         self.read(at, file);
+        self.settle(at);
         let member = &mut self.members[at];
         put(&mut member.original, name, file.get(name).copied());
         member.commands.remove(name);
@@ -273,6 +315,8 @@ impl Ensemble {
     /// Lets the running members follow the policy and adopt what they share, and compares them with the model.
     fn check(&mut self) {
         self.hosts.iter_mut().for_each(|it| it.follow(&self.policy));
+        let running = Vec::from_iter((0..3).filter(|&at| self.hosts[at].running.is_some()));
+        running.iter().for_each(|&at| self.model.settle(at));
         let before = self.values();
         if self.hosts.iter().all(|it| it.running.is_some()) {
             adopt(&mut self.hosts, &mut self.policy);
@@ -285,7 +329,7 @@ impl Ensemble {
             .enumerate()
             .filter(|it| it.1.running.is_some())
         {
-            self.model.members[at].missed.clear();
+            self.model.settle(at);
             for name in NAMES {
                 let expected = self.model.value(at, name).map(|it| text_of(name, it));
                 assert_eq!(host.value(name, &self.policy), expected, "{name} on {at}");

@@ -49,6 +49,38 @@ fn an_unknown_security_key_is_reported_and_the_file_loads() {
     ));
 }
 
+#[test]
+fn a_mistake_that_would_switch_a_login_or_tls_off_stops_the_start() {
+    for (lines, advice) in [
+        (
+            "sessionRequireClientSaslAuth=true",
+            "write sessionRequireClientSASLAuth",
+        ),
+        (
+            "-Dzookeeper.enforce.auth.Enabled=true",
+            "write enforce.auth.enabled",
+        ),
+        ("sslquorum=true\nsslQuorum=false", "write sslQuorum"),
+        ("enforce.auth.enabled=yes", "write true or false"),
+        ("-Dzookeeper.admin.forceHttps=1", "write true or false"),
+        (
+            "sessionRequireClientSASLAuth=true # audit",
+            "write true or false",
+        ),
+    ] {
+        let error = Config::load(sources(lines)).expect_err(lines).to_string();
+        assert!(error.contains(advice), "{error}");
+    }
+    for harmless in [
+        "sessionRequireClientSaslAuth=false",
+        "enforce.auth.enabled=no",
+        "enforce.auth.enabled=",
+        "enforce.auth.Enabled=true\nenforce.auth.enabled=true\nenforce.auth.schemes=digest",
+    ] {
+        load(harmless);
+    }
+}
+
 const PROMETHEUS: &str =
     "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 

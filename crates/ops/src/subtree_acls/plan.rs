@@ -137,7 +137,9 @@ impl RulePlan {
                 if let Some(why) = &preview.refusal {
                     bail!(refusal(why));
                 }
-                (self.warnings).extend(preview.missing_nodes.iter().map(|path| missing_node(path)));
+                for path in &preview.missing_nodes {
+                    self.warnings.push(missing_node(path)?);
+                }
                 self.warnings.extend(preview.unmatchable.iter().cloned());
                 member.clone()
             }
@@ -335,16 +337,19 @@ fn objection(top: &str, listed: &[SubtreeAclView], new: &Rules) -> Option<String
     ))
 }
 
-fn missing_node(path: &str) -> String {
+/// Returns the warning about a rule without a node. A path with `*` is refused, because it would not protect what it seems to.
+fn missing_node(path: &str) -> anyhow::Result<String> {
     let Some(star) = path.find('*') else {
-        return format!("there is no node {path}. Check the spelling, unless it is created later");
+        return Ok(format!(
+            "there is no node {path}. Check the spelling, unless it is created later"
+        ));
     };
     let above = path[..star]
         .rfind('/')
         .map_or("/", |slash| &path[..slash.max(1)]);
-    format!(
+    Err(refusal(&format!(
         "there is no node {path}, and * is not a wildcard. A rule at {above} covers every node below it"
-    )
+    )))
 }
 
 fn refusal(why: &str) -> anyhow::Error {

@@ -142,12 +142,15 @@ impl MemberSources {
         Ok(MemberSources {
             settings,
             // A placeholder without lines or saved users. It keeps the fingerprints, so that a save does not lose them.
-            users: Layers::new(
-                NameKind::User,
-                Lines::new(),
-                Some(last_users.fingerprints),
-                None,
-            ),
+            users: Layers {
+                retired: edits_file::read_retired(&edits),
+                ..Layers::new(
+                    NameKind::User,
+                    Lines::new(),
+                    Some(last_users.fingerprints),
+                    None,
+                )
+            },
             config_marker: markers.current,
             passwords_marker: last_users.marker,
             unset: edits_file::read_unset(&edits),
@@ -200,6 +203,7 @@ impl MemberSources {
         users.is_blank = passwords
             .as_ref()
             .is_some_and(|it| it.trim_ascii().is_empty());
+        users.retired = std::mem::take(&mut self.users.retired);
         self.users = users;
         self.passwords_marker = markers.current;
         self.passwords = passwords;
