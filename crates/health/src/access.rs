@@ -90,6 +90,7 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         .clone()
         .filter_map(|(member, report)| Some((member, report?)));
     let has_rules = reports.clone().any(|it| it.1.has_access_rules);
+    let uses_secret_passwords = reports.clone().any(|it| it.1.uses_secret_passwords());
     let isolation = Vec::from_iter(reports.clone().filter_map(|it| it.1.isolation.as_ref()));
     let mut findings = Vec::new();
     for (member, report) in all {
@@ -99,6 +100,7 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         check_isolation(
             report.and_then(|it| it.isolation.as_ref()),
             &isolation,
+            uses_secret_passwords,
             &mut add,
         );
         match report {
@@ -168,6 +170,7 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
 fn check_isolation(
     own: Option<&IsolationReport>,
     all: &[&IsolationReport],
+    uses_secret_passwords: bool,
     add: &mut impl FnMut(Level, &str, &str),
 ) {
     if own.is_none() && all.iter().any(|it| it.subtree_acls > 0) {
@@ -177,17 +180,17 @@ fn check_isolation(
             "stop it, or upgrade it to this release of Zooid",
         );
     }
-    if own.is_none() && (all.iter()).any(|it| it.wants_secret_passwords || it.secret_sessions > 0) {
+    if own.is_none() && uses_secret_passwords {
         add(
             Level::Risk,
             "does not know secret session passwords: a client that moves to it loses its session, and any client can take one over",
-            "upgrade it to this release of Zooid. Otherwise turn session.secretPasswords off, and restart the clients",
+            "upgrade it to this release of Zooid. Otherwise run `zooid reload --partial --set session.secretPasswords=false`",
         );
     }
     if own.is_some_and(|it| it.lacks_secret) {
         add(
             Level::Risk,
-            "gives new sessions public passwords despite session.secretPasswords, because it could not commit a secret",
+            "gives new sessions public passwords, because it could not commit a secret",
             "its log has the cause; the leader must run this release of Zooid, and accept writes",
         );
     }

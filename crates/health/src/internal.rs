@@ -22,7 +22,7 @@ pub use crate::observation::Observation;
 pub use crate::priorities::{LeaderPriorities, leader_priorities};
 pub use crate::report::{STARTING_QUERY, STARTING_REPLY};
 pub use crate::resources::has_capacity_alarm;
-pub use crate::self_report::{AccessReport, BackupReport, IsolationReport};
+pub use crate::self_report::{AccessReport, BackupReport, IsolationReport, PasswordReport};
 pub use crate::session_history::{
     ConnectionEnd, ConnectionRecord, EndCause, EndRecord, EndedSessions, MAX_SESSIONS, MemberEvent,
     MemberEventKind, MemberRecords, ReadSessions, Record, RecordSource, SessionClients,

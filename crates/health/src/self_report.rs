@@ -109,6 +109,32 @@ pub struct AccessReport {
     pub blocked: Vec<String>,
     /// `None` from release 0.1.2, which has neither subtree ACLs nor secret session passwords.
     pub isolation: Option<IsolationReport>,
+    /// `None` from releases before 0.2, which cannot reconnect a session with its public password.
+    pub passwords: Option<PasswordReport>,
+}
+
+impl AccessReport {
+    /// Whether a session can get a password from this member that Apache ZooKeeper rejects.
+    pub fn uses_secret_passwords(&self) -> bool {
+        let issues_only_public = self.passwords.is_some_and(|it| it.issues_only_public);
+        (self.isolation.as_ref()).is_some_and(|it| {
+            it.wants_secret_passwords || it.secret_sessions > 0 && !issues_only_public
+        })
+    }
+}
+
+/// How far a member has returned from secret session passwords to the public ones of Apache ZooKeeper.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PasswordReport {
+    /// Whether `session.secretPasswords` is `false`, so that it accepts the public password of every session.
+    pub is_off: bool,
+    /// Whether every session gets that password at its next handshake.
+    pub issues_only_public: bool,
+    /// The number of global sessions that began with a secret password.
+    pub secret_sessions: usize,
+    /// How many of those are connected to it, and have received their public password.
+    pub reconnected_sessions: usize,
 }
 
 /// What separates the applications on a member.
@@ -119,9 +145,9 @@ pub struct IsolationReport {
     pub subtree_acls: usize,
     /// Whether an enforced one denies writes to `/` without a login.
     pub protects_root: bool,
-    /// Whether `session.secretPasswords` is set.
+    /// Whether new sessions should get secret passwords, by `session.secretPasswords` or by default.
     pub wants_secret_passwords: bool,
-    /// Whether that setting has no effect, because the policy has no secret.
+    /// Whether they do not, because the member could not commit a secret.
     pub lacks_secret: bool,
     /// The number of sessions that it knows.
     pub sessions: usize,

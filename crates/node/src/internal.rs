@@ -17,7 +17,9 @@ pub use crate::clients::sessions::events::{
     ConnectionSummary, SessionEnd, SessionEvent, SessionEvents, detect_unnamed_login,
     users as connection_users,
 };
-pub use crate::clients::sessions::passwords::has_secret_password;
+pub use crate::clients::sessions::passwords::{
+    MemberSupport, PasswordSetting, PasswordState, has_secret_password,
+};
 pub use crate::compat::driver::released_disk_job;
 pub use crate::conn::submission::Submission;
 pub use crate::persistence::disk::space::{LargeWrite, SpaceProvider};
@@ -28,7 +30,7 @@ pub use crate::persistence::recover::selection::{Depth, Selection};
 pub use crate::persistence::transfer::guarded::GuardedNodes;
 pub use crate::state::leader_priority::LeaderPriority;
 pub use crate::state::shared::access_change::AccessChange;
-pub use crate::state::shared::policy::{PolicyState, waive_session_secret};
+pub use crate::state::shared::policy::{PolicyState, set_password_support, waive_session_secret};
 
 use crate::access::administrators::{Administrators, Credential, LOCAL};
 use crate::clients::account::ClientUsage;
@@ -251,14 +253,43 @@ pub fn subtree_requests(shared: &ServerState) -> std::collections::BTreeMap<Stri
     shared.subtree_requests.counts()
 }
 
-/// Whether `session.secretPasswords` is in force.
+/// Whether new sessions should get secret passwords.
 pub fn wants_secret_passwords(shared: &ServerState) -> bool {
-    shared.sessions.passwords.is_enabled()
+    password_state(shared).is_enabled()
 }
 
-/// Whether that setting has no effect, because the policy has no secret.
+/// Whether they do not, because this member could not commit a secret.
 pub fn lacks_session_secret(shared: &ServerState) -> bool {
-    shared.sessions.passwords.lacks_secret()
+    let state = password_state(shared);
+    state.is_enabled() && state.is_waived && !state.has_secret
+}
+
+/// What decides the passwords of this server's sessions.
+pub fn password_state(shared: &ServerState) -> PasswordState {
+    shared.sessions.passwords.state()
+}
+
+/// The number of global sessions that began with a secret password.
+pub fn secret_sessions(shared: &ServerState) -> usize {
+    let tree = shared.tree.read();
+    let ids = tree.sessions().keys();
+    ids.filter(|&&id| has_secret_password(id)).count()
+}
+
+/// How many of those are connected to this server, and have received their public password.
+pub fn reconnected_sessions(shared: &ServerState) -> usize {
+    if !password_state(shared).issues_only_public() {
+        return 0;
+    }
+    // The connections from before the change have a cause.
+    let mut ids = Vec::from_iter(
+        (shared.links.read().values())
+            .filter(|link| link.close_cause.get().is_none())
+            .map(|link| link.counters.session.load(Relaxed)),
+    );
+    let tree = shared.tree.read();
+    ids.retain(|id| has_secret_password(*id) && tree.sessions().contains_key(id));
+    ids.len()
 }
 
 /// The password with which a session is resumed.

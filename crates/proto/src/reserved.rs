@@ -20,6 +20,8 @@ pub const SYSTEM_SUBTREES: [&str; 2] = [ROOT, "/zookeeper"];
 
 /// Has one child, which holds the replicated users and settings.
 pub(crate) const POLICY: &str = "/zookeeper/policy";
+/// That child in a first policy that has only the secret. A server creates it by itself, so the data does not count as used.
+pub const INITIAL_POLICY: &str = "/zookeeper/policy/initial";
 /// Begins that child's data.
 pub(crate) const POLICY_MAGIC: &[u8; 4] = b"\0ZPL";
 

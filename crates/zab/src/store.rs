@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
+use zooid_proto::reserved::INITIAL_POLICY;
 use zooid_proto::txn::{LogEntry, Txn};
 
 use crate::boot::RecoveredPeerState;
@@ -452,6 +453,8 @@ pub(crate) fn changes_nodes(proposal: &Proposal) -> bool {
         !matches!(txn, Txn::Check(_)) && txn.path().is_some_and(|path| path != CONFIG)
     };
     LogEntry::decode(&proposal.bytes).map_or(true, |entry| match &entry.txn {
+        // A server commits the secret of session passwords by itself, together with its parent.
+        Txn::Multi(parts) if matches!(&parts[..], [_, Txn::Create(it)] if it.path == INITIAL_POLICY) => false,
         Txn::Multi(parts) => parts.iter().any(changes),
         txn => changes(txn),
     })

@@ -399,8 +399,10 @@ def test_a_rollback_is_blocked_until_the_files_are_as_strict(deploy):
     host.install("jaas", re.search(r"Server \{.*?\};", plan())[0].replace("PASSWORD", APP[1]))
     host.configure({REQUIRE: "true"})
     d.zooid("limit", "rm", "ip:10.1.2.3")
+    d.zooid(*re.search(r"`zooid (reload --set session[^`]*)`", plan())[1].split())
     host.stop()
     host.env["SERVER_JVMFLAGS"] = f"-Djava.security.auth.login.config={CONF}/jaas"
     host.start()
     d.wait_ready()
-    assert not re.search("Java would|log in to Java", plan()) and "password hashes" in plan()
+    eventually(lambda: not re.search("Java would|log in to Java|session password", plan()), plan)
+    assert "password hashes" in plan()

@@ -26,6 +26,7 @@ full = pytest.mark.full
 
 NO_AUTH = -102
 SECRET = "session.secretPasswords"
+TURN_OFF = f"zooid reload --set {SECRET}=false"
 
 
 def connect(host, login=None, **options):
@@ -54,6 +55,14 @@ def resumes(host, session, password):
     resumed = connect(host, session=(session.id, password))
     resumed.drop()
     return resumed.id == session.id
+
+
+def is_secret(session):
+    return session.password != public_password(session.id)
+
+
+def rollback_plan(d):
+    return " ".join(d.zooid("migrate", "plan", "--to", "java", check=False).stdout.split())
 
 
 def rules(d):
@@ -161,7 +170,7 @@ def test_secret_passwords_end_no_session_and_keep_strangers_out(deploy):
     d.wait_ready()
     d.zooid("reload", "--set", f"{SECRET}=true")
     secret = connect(first)
-    assert "restart each client once" in " ".join(d.zooid("migrate", "plan", "--to", "java", check=False).stdout.split())
+    assert TURN_OFF in rollback_plan(d)
     third.stop()
     wipe(third)
     third.start()
@@ -175,16 +184,114 @@ def test_secret_passwords_end_no_session_and_keep_strangers_out(deploy):
                 assert resumes(host, session, session.password)
         if is_on:
             d.zooid("reload", "--unset", SECRET)
-    assert "Each expires when its client connects to Java" in " ".join(d.zooid("migrate", "plan", "--to", "java", check=False).stdout.split())
+    assert TURN_OFF in rollback_plan(d)
     later = connect(first)
     assert later.password == public_password(later.id)
 
 
-def test_the_line_protects_the_first_session_of_a_new_ensemble(folder):
+def test_the_line_protects_the_first_session_of_a_new_ensemble(folder, bridge):
     with Ensemble("zzz", folder, {SECRET: "true"}) as ensemble:
         for member in ensemble.members:
             session = member.client()
             assert session.password != public_password(session.id)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("user", "add", "billing"),
+        pytest.param(("subtree-acl", "set", "/billing", "ip:192.0.2.1:r"), marks=full),
+        pytest.param(("reload", "--force", "--set", "enforce.auth.enabled=true", "--set", "enforce.auth.schemes=ip"), marks=full),
+    ],
+    ids=lambda command: command[0],
+)
+def test_securing_an_ensemble_makes_the_passwords_secret(deploy, command):
+    d = deploy()
+    d.zooid("subtree-acl", "set", "/trial", "ip:192.0.2.1:r", "--trial")
+    assert not any(is_secret(connect(host)) for host in d.running())
+    d.zooid(*command, input="secret")
+    assert all(is_secret(connect(host)) for host in d.running())
+    # The members' support is stored, so a restart does not need all of them.
+    first, _, third = d.running()
+    third.stop()
+    first.stop()
+    first.start()
+    d.wait_ready()
+    assert is_secret(connect(first))
+
+
+@pytest.mark.parametrize("secure", [False, True])
+def test_the_first_session_is_secret_with_a_password_file_or_tls(deploy, secure):
+    d = deploy(secure=True) if secure else deploy(login=APP)
+    session, password = d.writer.client.client_id
+    assert password != public_password(session)
+
+
+@full
+def test_turning_the_passwords_off_and_on_reconnects_the_clients_and_ends_no_session(deploy):
+    d = deploy(login=APP)
+    d.zooid("reload", "--set", "maxSessionTimeout=10000")
+    first, second, third = d.running()
+    client = d.kazoo([first], **LOGIN)
+    session, secret = client.client_id
+    public = public_password(session)
+    assert secret != public and TURN_OFF in rollback_plan(d)
+
+    # A member that is down may return with a release that rejects Java's password.
+    third.stop()
+    d.wait_ready()
+    d.zooid("reload", "--set", f"{SECRET}=false")
+    assert "once every member is up" in rollback_plan(d)
+    assert client.client_id == (session, secret)
+    third.start()
+    eventually(lambda: client.client_id == (session, public), "the client has Java's password")
+    eventually(lambda: "session password" not in rollback_plan(d), lambda: rollback_plan(d))
+
+    d.zooid("reload", "--unset", SECRET)
+    eventually(lambda: client.client_id == (session, secret), "the client has its secret password again")
+    eventually(lambda: is_secret(connect(second)), "new sessions are secret again")
+    assert connect(second, session=(session, public)).id == 0
+    assert client.client_id == (session, secret)
+
+
+@pytest.mark.java
+@full
+def test_passwords_are_secret_only_between_a_migration_and_a_prepared_rollback(folder, bridge):
+    users = f"{folder}/users"
+    subprocess.run([ZOOID, "passwd", users, "app"], input="secret", text=True, check=True)
+    ensemble = Ensemble("jzz", folder, dict.fromkeys(["clientPort", "clientPortAddress"]) | {"sasl.passwordFile": users})
+    for member in ensemble.members:
+        member.client_port_in_line = True
+    with ensemble:
+        other, _, leader = ensemble.members
+
+        def switch(kind):
+            other.stop()
+            other.kind = kind
+            ensemble.start(other)
+            ensemble.wait_ready()
+
+        assert not is_secret(leader.client())
+        switch("z")
+        eventually(lambda: is_secret(leader.client()), "the last migrated member enables secret passwords")
+        secret = leader.client()
+        subprocess.run([ZOOID, "reload", "--set", f"{SECRET}=false", "-c", leader.config], timeout=DEADLINE_S, check=True)
+        eventually(lambda: not is_secret(leader.client(session=(secret.id, secret.password))), "the session gets Java's password")
+        switch("j")
+        assert other.client(session=(secret.id, public_password(secret.id))).id == secret.id
+
+
+@pytest.mark.slow
+def test_a_rolling_upgrade_and_a_rollback_end_no_session(deploy):
+    d = deploy(login=APP)
+    sessions = [connect(d.hosts[1])]
+    assert is_secret(sessions[0])
+    for is_old in True, False:
+        for host in d.running():
+            restart(d, host, is_old=is_old)
+            sessions.append(connect(host))
+            assert all(resumes(host, session, session.password) for session in sessions)
+    assert is_secret(sessions[-1])
 
 
 def test_a_password_changes_without_a_refused_login(deploy):
@@ -249,7 +356,7 @@ def test_a_password_file_can_have_two_passwords(folder):
 
 @pytest.mark.java
 @full
-def test_a_java_member_blocks_new_rules_and_is_reported_later(folder):
+def test_a_java_member_blocks_new_rules_and_is_reported_later(folder, bridge):
     ensemble = Ensemble("jzz", folder, dict.fromkeys(["clientPort", "clientPortAddress"]))
     for member in ensemble.members:
         member.client_port_in_line = True
@@ -266,7 +373,7 @@ def test_a_java_member_blocks_new_rules_and_is_reported_later(folder):
             ensemble.start(other)
             ensemble.wait_ready()
 
-        changes = [("subtree-acl", "set", "/a", "ip:10.0.0.1:r"), ("reload", "--partial", "--set", f"{SECRET}=true")]
+        changes = [("subtree-acl", "set", "/a", "ip:10.0.0.1:r", "--trial"), ("reload", "--partial", "--set", f"{SECRET}=true")]
         for change in changes:
             code, text = zooid(*change)
             assert code == 1 and "must be known to support" in text, text
@@ -295,3 +402,16 @@ def test_the_release_enforces_a_rule_until_it_is_removed(deploy):
     restart(d, host, is_old=True)
     eventually(lambda: may_read(host, "/billing", (APP[0], "new")), lambda: status(d))
     restart(d, host)
+
+
+@pytest.mark.slow
+def test_the_release_joins_members_that_have_only_the_secret(folder, bridge):
+    """0.1.4 counts that commit as a write, and this release does not."""
+    with Ensemble("zzz", folder, {SECRET: "true"}) as ensemble:
+        old, _, leader = ensemble.members
+        session = leader.client()
+        old.stop()
+        old.binary = released()
+        ensemble.start(old)
+        ensemble.wait_ready()
+        assert old.client(session=(session.id, session.password)).id == session.id

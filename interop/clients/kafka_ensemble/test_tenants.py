@@ -85,7 +85,6 @@ def test_tenants(folder, run_checks):
             zooid("user", "add", user, input=f"{user}-pw")
             zooid("subtree-acl", "set", f"/{user}", f"sasl:{user}:cdrwa")
         zooid("subtree-acl", "set", "/", "world:anyone:r")
-        zooid("reload", "--set", "session.secretPasswords=true")
         broker = Broker(folder, 1, f"{ensemble.connect_string}/kafka", flags=[login_flag(folder, "kafka")])
         with TenantControl(ensemble, broker) as control:
             broker.start()

@@ -16,12 +16,12 @@ from harness import namespaces, process
 from harness.expect import describe, note
 from harness.server import REFERENCE, ZOOID
 
-from . import habit_cases, habit_data
+from . import habit_access, habit_cases, habit_credentials, habit_data
 from .actions import RELEASED
 from .habit_cases import Outcome
 from .habit_sites import JavaSite, ZooidSite
 
-HABITS = habit_cases.HABITS | habit_data.HABITS
+HABITS = habit_cases.HABITS | habit_data.HABITS | habit_access.HABITS | habit_credentials.HABITS
 COLUMNS = {"j": f"ZooKeeper {REFERENCE}", "r": "last release", "z": "this build"}
 NOT_APPLICABLE, NOT_PLAYED = Outcome("n/a", False), Outcome("not played", False)
 

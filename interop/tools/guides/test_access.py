@@ -82,7 +82,6 @@ def test_secure_an_open_ensemble(site, request):
         for host in MEMBERS:
             require_separated(site, host)
         assert "world-writable" not in site.shell("zooid doctor").stdout
-        guide.run("secretPasswords")
         guide.run("reload", code=1, varies=CLIENT_PORT)
         anonymous.close()
         guide.run("reload")

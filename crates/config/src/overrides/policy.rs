@@ -28,6 +28,9 @@ const REMOVED_LATER_SETTING: &str = "authProvider.removed-";
 /// The key that makes session passwords secret.
 pub const SECRET_PASSWORDS_KEY: &str = "session.secretPasswords";
 
+/// The entry whose only hint is the [`PasswordMode`]. Earlier releases keep it, as the removal of an unused provider.
+const PASSWORD_MODE_ENTRY: &str = "authProvider.removed-session.passwordMode";
+
 /// Stores [`PolicyEntry::is_edit`] among the hints, where release 0.1.2 takes it for the fingerprint of no line.
 const EDIT_HINT: i64 = i64::from_be_bytes(*b"zpl-edit");
 
@@ -46,6 +49,20 @@ pub struct Policy {
     pub users: BTreeMap<String, PolicyEntry>,
     /// By path. They have no form in any file, so a removal leaves no entry.
     pub subtree_acls: BTreeMap<String, SubtreeAcl>,
+    /// What the members have agreed about session passwords. They set it themselves.
+    pub password_mode: PasswordMode,
+}
+
+/// The ensemble-wide state of session passwords. The discriminants are stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PasswordMode {
+    /// Only a member with `session.secretPasswords=true` issues secret passwords.
+    #[default]
+    Unset = 0,
+    /// Every member has reported support for secret passwords, so they are the default while the ensemble is secured.
+    Secret = 1,
+    /// Every member has turned them off, so a session that began with a secret password may now have the public one.
+    Public = 2,
 }
 
 /// The rules at one path. At least one of them is set.
@@ -125,7 +142,7 @@ pub fn is_stricter(name: &str, line: &str, in_force: &str) -> bool {
         _ => 1,
     };
     lookup::find(name).is_some_and(|spec| match spec.key {
-        Key::SessionRequireClientSaslAuth | Key::EnforceAuthEnabled | Key::SecretPasswords => {
+        Key::SessionRequireClientSaslAuth | Key::EnforceAuthEnabled => {
             is_on(line) && !is_on(in_force)
         }
         Key::AllowSaslFailedClients => is_on(in_force) && !is_on(line),
@@ -170,6 +187,23 @@ impl Policy {
         self.has_users()
             || !self.subtree_acls.is_empty()
             || set.any(|(name, _)| is_access_setting(name))
+    }
+
+    /// Whether it requires a login or enforces a subtree ACL.
+    pub fn restricts_clients(&self) -> bool {
+        let is_on = |key: Key| {
+            let entry = self.settings.get(key.spec().name);
+            let value = entry.and_then(|it| it.value.as_deref());
+            value.is_some_and(|it| it.eq_ignore_ascii_case("true"))
+        };
+        is_on(Key::SessionRequireClientSaslAuth)
+            || is_on(Key::EnforceAuthEnabled)
+            || self.subtree_acls.values().any(|it| it.enforced.is_some())
+    }
+
+    /// Whether it has no user, setting or subtree ACL, and no removal of one.
+    pub fn has_only_secret(&self) -> bool {
+        self.settings.is_empty() && self.users.is_empty() && self.subtree_acls.is_empty()
     }
 
     /// The version that last changed a user or a setting about access, or 0.
@@ -263,7 +297,14 @@ impl Policy {
                 false => (name, entry),
             }
         });
-        stored.collect()
+        let mode = (self.password_mode != PasswordMode::Unset).then(|| {
+            let entry = PolicyEntry {
+                hints_for_0_1_2: [self.password_mode as i64].into(),
+                ..PolicyEntry::default()
+            };
+            (PASSWORD_MODE_ENTRY.to_owned(), entry)
+        });
+        stored.chain(mode).collect()
     }
 
     /// Reads the result of [`Policy::encode`]. Anything unknown is an error and is not skipped, because it could be a
@@ -315,6 +356,11 @@ impl Policy {
         let removal = format!("{REMOVED_LATER_SETTING}{SECRET_PASSWORDS_KEY}");
         if let Some(entry) = policy.settings.remove(&removal) {
             (policy.settings).insert(SECRET_PASSWORDS_KEY.to_owned(), entry);
+        }
+        if let Some(entry) = policy.settings.remove(PASSWORD_MODE_ENTRY) {
+            let mut modes = [PasswordMode::Secret, PasswordMode::Public].into_iter();
+            let stored = modes.find(|&mode| entry.hints_for_0_1_2.contains(&(mode as i64)));
+            policy.password_mode = stored.unwrap_or_default();
         }
         if format == FORMAT_WITH_SUBTREE_ACLS {
             for _ in 0..from.count()?.unwrap_or(0) {

@@ -1,7 +1,7 @@
 //! The stored format of the policy, and the values that it accepts.
 
 use zooid_config::internal::{
-    Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_replicated,
+    PasswordMode, Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_replicated,
 };
 use zooid_config::{ActiveValues, ConfigSources};
 use zooid_proto::records::Acl;
@@ -86,6 +86,32 @@ fn an_unset_later_setting_is_stored_under_a_name_that_0_1_2_knows() {
     assert!(policy.encode().escape_ascii().to_string().contains(name));
     assert!(is_replicated(name));
     assert!(Policy::decode(&policy.encode()).unwrap() == policy);
+}
+
+#[test]
+fn the_password_mode_is_stored_as_a_removal_that_0_1_4_keeps() {
+    let name = "authProvider.removed-session.passwordMode";
+    assert!(is_replicated(name));
+    for (password_mode, hint) in [(PasswordMode::Secret, 1), (PasswordMode::Public, 2)] {
+        let policy = Policy {
+            id: 10,
+            version: 7,
+            secret: [b's'; 32],
+            password_mode,
+            ..Policy::default()
+        };
+        let sample = [
+            &b"\0ZPL\0\0\0\x01\0\0\0\0\0\0\0\x0a\0\0\0\0\0\0\0\x07"[..],
+            &[b's'; 32],
+            b"\0\0\0\x01\0\0\0\x29",
+            name.as_bytes(),
+            b"\0\0\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\x01",
+            &i64::to_be_bytes(hint),
+            &[0; 4],
+        ];
+        assert_eq!(policy.encode(), sample.concat());
+        assert!(Policy::decode(&sample.concat()).unwrap() == policy);
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ use zooid_config::internal::Policy;
 use zooid_proto::client::{CreateRequest, DeleteRequest, MultiOp, MultiRequest};
 use zooid_proto::internal::POLICY;
 use zooid_proto::records::{Acl, Id};
+use zooid_proto::reserved::INITIAL_POLICY;
 use zooid_tree::internal::stored_data;
 use zooid_tree::{NodeRef, Tree};
 
@@ -46,7 +47,7 @@ pub fn read_policy(tree: &Tree) -> Result<Policy, String> {
 /// Returns the request that replaces the policy in `tree`. It fails if that has changed meanwhile.
 ///
 /// The child is named after the policy's version, so a concurrent change removes the path that this request deletes. For a first
-/// policy, the creation of the parent fails instead.
+/// policy, the creation of the parent fails instead. If that has only the secret, the child is [`INITIAL_POLICY`].
 pub fn replace_policy(tree: &Tree, policy: &Policy) -> MultiRequest<'static> {
     let (any_version, persistent) = (-1, 0);
     let delete = |path: String| {
@@ -63,13 +64,13 @@ pub fn replace_policy(tree: &Tree, policy: &Policy) -> MultiRequest<'static> {
             flags: persistent,
         })
     };
+    let child = match policy.has_only_secret() && tree.get(POLICY).is_none() {
+        true => INITIAL_POLICY.to_owned(),
+        false => format!("{POLICY}/{}", policy.version),
+    };
     let creates = [
         create(POLICY.to_owned(), Vec::new(), &Rule::acl()),
-        create(
-            format!("{POLICY}/{}", policy.version),
-            policy.encode(),
-            &policy_acl(),
-        ),
+        create(child, policy.encode(), &policy_acl()),
     ];
     // The whole subtree goes, including any nodes that clients have added under another leader.
     let deletes = deletion_order(tree, POLICY).into_iter().map(delete);

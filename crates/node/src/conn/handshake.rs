@@ -3,9 +3,10 @@
 use super::{CloseReason, Conn, FrameResult, ReceiveContext, State, Submission, count};
 use crate::access::auth::is_administrator;
 use crate::clients::admission::RequestSize;
-use crate::clients::handle::close_cause::{ADMINISTRATORS_ONLY, CloseCause};
+use crate::clients::handle::close_cause::{ADMINISTRATORS_ONLY, CloseCause, PASSWORD_CHANGED};
 use crate::clients::sessions::Session;
 use crate::clients::sessions::events::SessionEvent;
+use crate::clients::sessions::passwords::has_secret_password;
 use crate::metrics::cost::Cost;
 use crate::protocol::reply;
 use crate::state::service::ServingMode;
@@ -40,19 +41,20 @@ impl Conn {
         if !batch.shared.is_serving() {
             return FrameResult::close(CloseReason::NotServing);
         }
+        // Only the first sessions of a secured ensemble wait. The session in which the server commits the secret is an
+        // administrator's from its start.
+        if request.session_id == 0
+            && !is_administrator(&self.ids)
+            && batch.shared.is_running()
+            && batch.shared.sessions.passwords.delay_new_session()
+        {
+            batch.shared.policy.wake_listener();
+            return FrameResult::Blocked;
+        }
         if let Some(secret) = AdminSecret::from_handshake(from.rest())
             && let Err(closing) = self.authenticate_administrator(&secret, &request, batch)
         {
             return FrameResult::close(closing);
-        }
-        // Only the first sessions of an ensemble wait. The server commits the secret as an administrator.
-        if request.session_id == 0
-            && batch.shared.sessions.passwords.awaits_secret()
-            && batch.shared.is_running()
-            && !is_administrator(&self.ids)
-        {
-            batch.shared.policy.wake_listener();
-            return FrameResult::Blocked;
         }
         if !self.admits_handshake(request.session_id, batch.now) {
             return self.close_now(self.handshake_refusal());
@@ -184,10 +186,12 @@ impl Conn {
     }
 
     pub(super) fn establish(&mut self, session: Arc<Session>, out: &mut Vec<u8>) {
+        let id = session.id;
+        let password = || self.shared.sessions.passwords.of(id).unwrap_or_default();
         let response = ConnectResponse {
             timeout_ms: self.timeout_ms,
             session_id: session.id,
-            password: (self.shared.sessions.passwords.of(session.id)).unwrap_or_default(),
+            password: password(),
             read_only: self.read_only_flag(),
         };
         reply::without_header(out, |to| response.write(to));
@@ -195,6 +199,10 @@ impl Conn {
             .counters
             .session
             .store(session.id, Ordering::Relaxed);
+        // A change of the passwords disconnects only the clients that already have a session.
+        if has_secret_password(id) && password() != response.password {
+            self.link.disconnect_for(PASSWORD_CHANGED);
+        }
         self.state = State::Open(session);
         (self.shared.session_events).push(SessionEvent::Connected(self.link.id));
         // A member that closes disconnects only the clients that already have a session.

@@ -1,5 +1,6 @@
 //! Finds out from a tree whether its history has ever changed a node.
 
+use zooid_proto::reserved::INITIAL_POLICY;
 use zooid_tree::Tree;
 
 /// The nodes of every tree that clients can change. Only reconfigurations change `/zookeeper/config`.
@@ -9,6 +10,8 @@ const BUILT_IN_PATHS: [&str; 3] = ["/", "/zookeeper", "/zookeeper/quota"];
 const MAX_EXAMINED_NODES: usize = 64;
 
 /// Returns the zxid of an early change, `i64::MAX` for a change without one, or `None` for an unused tree.
+///
+/// The creation of [`INITIAL_POLICY`] is no change.
 pub(crate) fn first_write(tree: &Tree) -> Option<i64> {
     let built_in = BUILT_IN_PATHS.iter().filter_map(|path| tree.get(path));
     let top_level = tree.get("/").into_iter().flat_map(|root| root.children());
@@ -18,6 +21,12 @@ pub(crate) fn first_write(tree: &Tree) -> Option<i64> {
         let acl = if stat.aversion != 0 { i64::MAX } else { 0 };
         [stat.czxid, stat.mzxid, stat.pzxid, acl]
     });
-    let has_nodes = tree.len() > BUILT_IN_PATHS.len() + 1;
-    (changes.filter(|&zxid| zxid > 0).min()).or(has_nodes.then_some(i64::MAX))
+    // `cversion` counts the children that were ever created, so 1 shows that only the policy's parent was.
+    let has_only_policy = (tree.get("/zookeeper")).is_some_and(|it| it.persisted().cversion == 1);
+    let initial_policy = tree.get(INITIAL_POLICY).filter(|_| has_only_policy);
+    let initial_zxid = initial_policy.map(|node| node.persisted().czxid);
+    let policy_nodes = if initial_zxid.is_some() { 2 } else { 0 };
+    let has_nodes = tree.len() > BUILT_IN_PATHS.len() + 1 + policy_nodes;
+    let changes = changes.filter(|&zxid| zxid > 0 && Some(zxid) != initial_zxid);
+    changes.min().or(has_nodes.then_some(i64::MAX))
 }

@@ -1,6 +1,6 @@
 //! Compares the members' access rules with those that Apache ZooKeeper would have.
 
-use zooid_health::internal::{AccessReport, EnsembleView, IsolationReport, access_of, merge};
+use zooid_health::internal::{AccessReport, EnsembleView, access_of, merge};
 use zooid_health::{Finding, Level, Survey};
 
 /// Warns if Java has ignored a policy that the first Zooid member will apply again.
@@ -42,7 +42,31 @@ pub(super) fn to_java(ensemble: &Survey) -> Vec<Finding> {
             ),
         }
     }
+    findings.extend(pending_reconnects(ensemble));
     merge(findings)
+}
+
+/// Blocks a rollback until each client that had a secret session password has reconnected for Java's.
+fn pending_reconnects(ensemble: &Survey) -> Option<Finding> {
+    // Only Zooid counts such clients, so the sum means nothing once a member is down or runs Java.
+    let reports = ensemble.members().map(|member| {
+        let report = access_of(ensemble.report_of(member)?)?.passwords;
+        report.filter(|it| it.issues_only_public)
+    });
+    let reports = Option::<Vec<_>>::from_iter(reports)?;
+    let sessions = reports.iter().map(|it| it.secret_sessions).min()?;
+    let reconnected: usize = reports.iter().map(|it| it.reconnected_sessions).sum();
+    (reconnected < sessions).then(|| {
+        Finding::new(
+            Level::Blocker,
+            "sessions",
+            format!(
+                "{} of {sessions} have not reconnected for Java's session password yet",
+                sessions - reconnected
+            ),
+            "wait a few seconds, and run this command again",
+        )
+    })
 }
 
 fn compare(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
@@ -100,9 +124,7 @@ fn compare(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
             "exclude those clients with a firewall or ACLs, and then run `zooid limit rm`",
         );
     }
-    if let Some(isolation) = &report.isolation {
-        compare_isolation(isolation, add);
-    }
+    compare_isolation(report, add);
     if report.has_access_rules {
         let text = "Java ignores administrators and rate limits, and its /commands/snapshot includes the policy's password hashes";
         add(
@@ -113,26 +135,29 @@ fn compare(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
     }
 }
 
-fn compare_isolation(report: &IsolationReport, add: &mut impl FnMut(Level, &str, &str)) {
-    if report.subtree_acls > 0 {
+fn compare_isolation(report: &AccessReport, add: &mut impl FnMut(Level, &str, &str)) {
+    if (report.isolation.as_ref()).is_some_and(|it| it.subtree_acls > 0) {
         add(
             Level::Blocker,
             "has subtree ACLs, which Java would not enforce",
             "give the nodes ACLs of their own, and then run `zooid subtree-acl remove` for each rule",
         );
     }
-    if report.wants_secret_passwords {
+    if report.uses_secret_passwords() {
+        let advice = match report.passwords.is_some_and(|it| it.is_off) {
+            true => {
+                "wait a few seconds. The clients reconnect for Java's password once every member is up, runs Zooid 0.2 or later, \
+                     and has session.secretPasswords=false"
+            }
+            false => {
+                "run `zooid reload --set session.secretPasswords=false`. The clients reconnect and keep their sessions, but any \
+                      client can then take one over"
+            }
+        };
         add(
             Level::Blocker,
-            "has session.secretPasswords, and Java cannot resume such sessions",
-            "run `zooid reload --unset session.secretPasswords`, or delete its line and reload. That ends no session, but \
-             any client can then take over a new one. Afterwards, restart each client once",
-        );
-    } else if report.secret_sessions > 0 {
-        add(
-            Level::Risk,
-            "has sessions with secret passwords. Each expires when its client connects to Java, and loses its locks and ephemeral nodes",
-            "restart those clients first: `zooid session list` shows their IDs, which have 5ec2 after the server ID",
+            "uses secret session passwords, so Java would expire those sessions",
+            advice,
         );
     }
 }

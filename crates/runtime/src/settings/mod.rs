@@ -5,4 +5,5 @@ pub mod log_level;
 pub(crate) mod policy_task;
 pub(crate) mod preflight;
 pub mod reload;
+mod session_passwords;
 pub mod storage_options;

@@ -1,14 +1,10 @@
-//! Follows the policy in the background, and decides when this member commits a change to it.
-//!
-//! Those are the local overrides that all members share, and the secret for session passwords.
+//! Follows the policy in the background, and decides when this member commits the local overrides that all members share.
 //!
 //! - The *policy* holds the users and settings that are replicated with the data. The first commit gives it a random *secret*.
-//! - With `session.secretPasswords`, session passwords derive from that secret. New sessions wait for it, unless it is *waived*.
 //! - A *local override*, or local change, is a value that one member saves and does not replicate.
 //! - An *adoption* commits to the policy the overrides and edited lines that all members have.
 //! - A server *is running* while it processes transactions: it is standalone, or has a leader.
 //! - A server *cannot reload* if the program that embeds it has not passed the sources of its configuration.
-//! - A *public* session password is that of Apache ZooKeeper, which anyone can compute from the session ID.
 //! - The *summary*, `runtime().access`, caches this member's access rules and local overrides. `refresh` updates it.
 //! - A member is *closed* if it cannot establish the policy's access rules. It then admits only administrators.
 
@@ -16,21 +12,19 @@ use crate::admin::cluster;
 use crate::security::certificates::leave_no_core_dumps;
 use crate::security::file_modes::restrict_data;
 use crate::settings::adoption::{Adoption, adopt, has_changes};
-use crate::settings::reload::commit::{CommitResult, PolicyChange};
 use crate::settings::reload::summary::AccessSummary;
-use crate::settings::reload::{ReloadUnsupported, refresh, refresh_blocking};
+use crate::settings::reload::{refresh, refresh_blocking};
+use crate::settings::session_passwords;
 use crate::state::Server;
-use crate::tasks::local_client::Waker;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use zooid_config::OVERRIDES_FILE;
-use zooid_config::internal::{Policy, has_secret_passwords, parse_extensions};
+use zooid_config::internal::{Policy, parse_extensions, secret_passwords};
 use zooid_health::Leadership;
-use zooid_node::internal::{
-    lacks_session_secret, policy_state, waive_session_secret, wants_secret_passwords,
-};
+use zooid_node::ConnWaker;
+use zooid_node::internal::{policy_state, wants_secret_passwords};
 
 /// How soon a member notices a leader or a changed file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,8 +34,9 @@ const MAX_ADOPTION_ATTEMPTS: u32 = 8;
 
 /// Puts the policy into effect, and starts the task that follows it. Until this call, a server whose tree has a policy is closed.
 pub(crate) fn start(server: &Arc<Server>) {
-    let (state, changed) = (policy_state(&server.shared), Arc::new(Notify::new()));
-    if let Err(ReloadUnsupported) = refresh_blocking(server) {
+    let state = policy_state(&server.shared);
+    let can_reload = refresh_blocking(server).is_ok();
+    if !can_reload {
         let config = server.config();
         // Such a server cannot apply a policy. It has only what an earlier run has saved of one in the overrides file, which it
         // has loaded at the start together with `zoo.cfg`. Without a `zoo.cfg`, it has loaded no overrides.
@@ -52,16 +47,29 @@ pub(crate) fn start(server: &Arc<Server>) {
         };
         // The server is closed whenever the policy has later access rules than these overrides.
         state.rely_on_files(&server.shared, overrides);
-        if has_secret_passwords(&parse_extensions(config)) {
+        if secret_passwords(&parse_extensions(config)) == Some(true) {
             tracing::warn!(
                 "session.secretPasswords has no effect in a program that does not support reloading"
             );
         }
     }
     // The listener can be set only once, so a repeated call starts no second task.
-    let is_first_call = state.listener.set(Box::new(Waker(changed.clone()))).is_ok();
-    if is_first_call {
-        tokio::spawn(run(Arc::downgrade(server), changed));
+    let [for_policy, for_passwords] = [(); 2].map(|()| Arc::new(Notify::new()));
+    let listener = Listener([for_policy.clone(), for_passwords.clone()]);
+    if state.listener.set(Box::new(listener)).is_ok() {
+        tokio::spawn(run(Arc::downgrade(server), for_policy));
+        if can_reload {
+            session_passwords::start(server, for_passwords);
+        }
+    }
+}
+
+/// Wakes the tasks that follow the policy.
+struct Listener([Arc<Notify>; 2]);
+
+impl ConnWaker for Listener {
+    fn wake(&self) {
+        self.0.iter().for_each(|task| task.notify_one());
     }
 }
 
@@ -92,8 +100,6 @@ struct PolicyFollower {
     restricted: Option<(u64, bool)>,
     /// The last leader that refused a policy, because it runs Java or release 0.1.1. Each refused commit would cost a transaction.
     unsupported: Option<Leadership>,
-    /// Why the secret for session passwords could not be committed.
-    secret_error: Option<String>,
     adoption: AdoptionSchedule,
 }
 
@@ -161,15 +167,7 @@ impl PolicyFollower {
             self.unsupported.is_some() && self.unsupported == server.leadership();
         // Only the operator replaces an invalid policy, with `zooid reload --reset-policy`.
         let may_commit = state.invalid().is_none() && !leader_has_refused;
-        // The secret comes before an adoption, because new sessions wait for it.
-        if lacks_session_secret(shared) {
-            let expects_secret =
-                may_commit && self.commit_secret(server, summary.report.version).await;
-            if !expects_secret {
-                // No secret will come soon, so new sessions get public passwords instead of waiting.
-                waive_session_secret(shared);
-            }
-        } else if may_commit {
+        if may_commit {
             self.adopt_changes(server, &summary).await;
         }
     }
@@ -206,30 +204,6 @@ impl PolicyFollower {
             let dirs = server.dirs.clone();
             tokio::task::spawn_blocking(move || restrict_data(&dirs));
         }
-    }
-
-    /// Commits an empty change, which gives the policy a secret. Returns whether new sessions should keep waiting for one.
-    async fn commit_secret(&mut self, server: &Server, version: i64) -> bool {
-        let why = match PolicyChange::default().commit(server, version).await {
-            // After a conflict, the change that came first has created the secret.
-            Ok(CommitResult::Done(_) | CommitResult::Conflict) => return true,
-            // The leader was lost during the commit. `follow` repeats it under the next one, so sessions keep waiting.
-            Err(_) if !server.shared.is_running() => return true,
-            Ok(CommitResult::Unsupported) => {
-                self.unsupported = server.leadership();
-                "the leader cannot store a policy".to_owned()
-            }
-            Err(why) => why,
-        };
-        let is_logged = self.secret_error.as_ref() == Some(&why);
-        if !is_logged {
-            tracing::error!(
-                why,
-                "session.secretPasswords has no effect, because there is no secret; see `zooid status`"
-            );
-        }
-        self.secret_error = Some(why);
-        false
     }
 
     /// Attempts an adoption of this member's local changes, if it has any and the schedule says so.

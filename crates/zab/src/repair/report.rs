@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use zooid_proto::internal::shares_epoch;
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_proto::zxid::{counter, make};
 use zooid_proto::{JuteError, Reader, Writer};
@@ -109,8 +110,18 @@ impl DataReport {
             _ if !RepairSafeguard::EmptyEnsembleYields.applies() => None,
             _ if self.is_empty() && counter(committed) != 0 => Some(committed),
             Some(_) => None,
-            None => (other.first_write).filter(|&zxid| zxid <= known),
+            // Release 0.1.4 counts the commit of the initial policy as a write, which an unused history can contain too.
+            None => (other.first_write).filter(|&zxid| zxid <= known && !self.shares(other, zxid)),
         }
+    }
+
+    /// Whether this history is known to contain the transaction `zxid` of `other`.
+    fn shares(&self, other: &DataReport, zxid: i64) -> bool {
+        let timeline = &self.provenance.timeline;
+        self.position.zxid >= zxid
+            && shares_epoch(timeline, &other.provenance.timeline, zxid)
+            && !timeline.has_abandoned(zxid)
+            && !self.conflicts_with(other)
     }
 
     /// Whether this history is unused, and stands in the way of another one. Only sessions are lost
@@ -285,6 +296,23 @@ pub(crate) fn is_report(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unused_history_does_not_give_way_to_its_own_copy() {
+        let history = |first_txn: &[u8], first_write| {
+            let mut report = DataReport {
+                position: Position::new(1, make(1, 3)),
+                first_write,
+                ..DataReport::default()
+            };
+            report.provenance.committed = report.position;
+            (report.provenance.timeline).observe(0, make(1, 1), first_txn);
+            report
+        };
+        let (unused, write) = (history(b"one", None), Some(make(1, 2)));
+        assert!(!unused.gives_way_to(&history(b"one", write)));
+        assert!(unused.gives_way_to(&history(b"other", write)));
+    }
 
     #[test]
     fn trailers_1_to_3_follow_the_report_of_0_1_1() {

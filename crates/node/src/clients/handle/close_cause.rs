@@ -35,3 +35,6 @@ pub(crate) const ACCESS_CHANGED: CloseCause =
     CloseCause::server("the access rules have changed, so the client must log in again");
 pub(crate) const ADMINISTRATORS_ONLY: CloseCause =
     CloseCause::server("the member cannot apply the policy, and admits only administrators");
+pub(crate) const PASSWORD_CHANGED: CloseCause = CloseCause::server(
+    "session.secretPasswords has changed, so the client must reconnect for its new password",
+);

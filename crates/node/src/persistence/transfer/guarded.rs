@@ -9,7 +9,7 @@ use zooid_config::internal::Policy;
 use zooid_proto::internal::{POLICY, is_policy};
 use zooid_proto::path;
 use zooid_proto::records::Acl;
-use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
+use zooid_proto::reserved::{ADMINISTRATORS, INITIAL_POLICY, LIMITS};
 use zooid_proto::txn::{CreateTxn, DeleteTxn, Txn};
 use zooid_tree::internal::stored_data;
 use zooid_tree::{NodeRef, Tree};
@@ -83,7 +83,15 @@ impl GuardedNodes {
 
     /// Replaces the same subtrees of `tree`. A server that has never had one takes the snapshot's.
     /// `apply` must apply each transaction, with the given time.
-    pub fn replace_in(self, tree: &mut Tree, mut apply: impl FnMut(&mut Tree, Txn<'static>, i64)) {
+    pub fn replace_in(
+        mut self,
+        tree: &mut Tree,
+        mut apply: impl FnMut(&mut Tree, Txn<'static>, i64),
+    ) {
+        // A policy that the server has created only for its secret must not replace the snapshot's users and rules.
+        if tree.get(POLICY).is_some() && self.0.iter().any(|it| it.path == INITIAL_POLICY) {
+            self.0.retain(|node| !is_policy(&node.path));
+        }
         if self.0.is_empty() || self == GuardedNodes::of(tree) {
             return;
         }

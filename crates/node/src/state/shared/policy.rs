@@ -10,7 +10,7 @@
 //! | access rules | the policy's users, and its settings that decide who has access |
 //! | closed | only administrators (any `super` identity) are admitted, because the member cannot apply the policy's access rules |
 //! | overrides | the file in which a server saves the policy's settings, with the version that it *includes* |
-//! | secret | the policy's random key. With `session.secretPasswords`, session passwords are derived from it |
+//! | secret | the policy's random key. Secret session passwords are derived from it |
 //! | public password | a session password as in Apache ZooKeeper, which anyone can compute from the session ID |
 
 use super::ServerState;
@@ -18,13 +18,14 @@ use super::access_change::{AccessChange, connections};
 use crate::access::auth::is_administrator;
 use crate::access::policy_node::read_policy;
 use crate::clients::handle::ConnWaker;
-use crate::clients::handle::close_cause::ADMINISTRATORS_ONLY;
+use crate::clients::handle::close_cause::{ADMINISTRATORS_ONLY, PASSWORD_CHANGED};
+use crate::clients::sessions::passwords::{MemberSupport, PasswordSetting, has_secret_password};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_config::internal::{
-    MemberConfig, MemberSources, Policy, PolicyConflict, has_secret_passwords, parse_extensions,
+    MemberConfig, MemberSources, Policy, PolicyConflict, parse_extensions, secret_passwords,
 };
 use zooid_tree::Tree;
 
@@ -143,15 +144,12 @@ impl PolicyState {
         // `old` keeps the settings before `apply` publishes new ones. The `Arc` is cloned so that `inner` can change below.
         let (old, policy) = (shared.settings(), &*inner.policy.clone());
         self.version.store(policy.version, Ordering::Relaxed);
-        // With `session.secretPasswords`, handshakes wait until the policy has a secret. `set_secret` can supply it, and `apply` can
-        // switch the setting off. So this is read before both, to know at the end whether there are handshakes to wake.
-        let were_handshakes_waiting = shared.sessions.passwords.awaits_secret();
-        shared.sessions.passwords.set_secret(policy.secret);
         // Without `member`, the configuration cannot change, so the server can only check that it has started with this policy.
         inner.conflict = match &mut inner.member {
             Some(member) => apply(shared, member, policy).err(),
             None => check_included(policy, &inner.loaded_overrides).err(),
         };
+        configure_passwords(shared, inner.member.as_ref(), policy);
         let lacks_access_rules = inner.conflict.as_ref().is_some_and(|it| it.concerns_access);
         // With an earlier valid policy, the member keeps serving under that one. Without one, its access rules are unknown.
         let has_only_invalid_policy = inner.invalid.is_some() && !policy.exists();
@@ -172,9 +170,6 @@ impl PolicyState {
             removed_users: &removed_users.unwrap_or_default(),
         }
         .disconnect(shared);
-        if were_handshakes_waiting {
-            wake_handshakes(shared);
-        }
         self.wake_listener();
     }
 
@@ -191,10 +186,43 @@ fn removed_users(old: &Policy, new: &Policy) -> BTreeSet<String> {
     new_removals.map(|(name, _)| name.clone()).collect()
 }
 
-/// Lets new sessions have public passwords until there is a secret, because this member cannot create one now.
-pub fn waive_session_secret(shared: &ServerState) {
-    shared.sessions.passwords.waive_secret();
+/// Applies the configuration and the policy to the session passwords, and reconnects the clients whose password changes.
+fn configure_passwords(shared: &ServerState, member: Option<&MemberConfig>, policy: &Policy) {
+    let setting = member.map(|it| match secret_passwords(&parse_extensions(&it.config)) {
+        Some(true) => PasswordSetting::On,
+        Some(false) => PasswordSetting::Off,
+        None if policy.restricts_clients() || !it.sources.users(policy).is_empty() => {
+            PasswordSetting::Secured
+        }
+        None => PasswordSetting::Unsecured,
+    });
+    let passwords = &shared.sessions.passwords;
+    let old = passwords.state();
+    passwords.configure(setting.unwrap_or_default(), policy);
+    if old.issues_only_public() != passwords.state().issues_only_public() {
+        let mut links = connections(shared, |_| true);
+        links.retain(|it| has_secret_password(it.counters.session.load(Ordering::Relaxed)));
+        for link in links {
+            link.disconnect_for(PASSWORD_CHANGED);
+        }
+    }
+    if old.delays_new_sessions() {
+        wake_handshakes(shared);
+    }
+}
+
+/// Records whether the other members support secret session passwords.
+pub fn set_password_support(shared: &ServerState, support: MemberSupport) {
+    shared.sessions.passwords.set_support(support);
     wake_handshakes(shared);
+}
+
+/// Lets new sessions have public passwords instead of waiting, because this member cannot make them secret now.
+pub fn waive_session_secret(shared: &ServerState) {
+    if shared.sessions.passwords.state().delays_new_sessions() {
+        shared.sessions.passwords.waive();
+        wake_handshakes(shared);
+    }
 }
 
 /// Wakes the clients that may wait for the secret of session passwords: those whose session ID is still 0.
@@ -215,11 +243,9 @@ fn apply(
     let applied = member.apply(policy);
     let slot = shared.live_config.store(&member.config);
     shared.live_config.publish(slot);
-    // Extensions are the settings that have no field in `Config`. The session passwords and the administrators keep their own copy
-    // of theirs, so publishing does not update them.
-    let extensions = parse_extensions(&member.config);
-    (shared.sessions.passwords).set_enabled(has_secret_passwords(&extensions));
-    shared.administrators.configure(extensions.administrators);
+    // Extensions are the settings that have no field in `Config`. The administrators keep their own copy of theirs, so publishing
+    // does not update them.
+    (shared.administrators).configure(parse_extensions(&member.config).administrators);
     applied
 }
 

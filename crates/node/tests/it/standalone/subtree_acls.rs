@@ -1,13 +1,14 @@
 //! Every operation and every kind of watch against a subtree ACL, and secret session passwords.
 
-use crate::standalone::driver::{Frame, PeerId, World, create, get, handshake, set};
+use crate::standalone::driver::{self, Frame, PeerId, World, create, get, handshake, set};
 use crate::support::counter_jump::{counter_jump, first_failure};
 use crate::support::keeper::{self, RawRequest, node, path, single};
-use zooid_config::internal::{MemberConfig, SubtreeAcl};
+use zooid_config::internal::{MemberConfig, Policy, SubtreeAcl};
 use zooid_config::{ActiveValues, ConfigSources};
 use zooid_node::auth::administrator_ids;
 use zooid_node::internal::{
-    policy_state, policy_writer, read_policy, replace_policy, subtree_acls, waive_session_secret,
+    GuardedNodes, is_unused, policy_state, policy_writer, read_policy, replace_policy,
+    subtree_acls, waive_session_secret,
 };
 use zooid_node::sessions::password as public_password;
 use zooid_proto::client::*;
@@ -627,6 +628,50 @@ fn secret_passwords_protect_new_sessions_and_end_none() {
     }
     let (_, later) = fixture.world.connect(30_000);
     assert_eq!(later.password, public_password(later.session_id));
+}
+
+/// A new server that has committed only the secret.
+fn with_initial_policy() -> (World, PeerId) {
+    let mut world = World::new(World::settings());
+    let mut ids = administrator_ids(&World::settings());
+    ids.push(policy_writer());
+    let writer = world.accept_as(ids);
+    world.bytes(writer, &handshake(30_000, 0, [0; 16]));
+    world.sync();
+    let policy = Policy {
+        version: 1,
+        secret: [7; 32],
+        ..Policy::default()
+    };
+    let request = Request::Multi(replace_policy(&world.shared.tree.read(), &policy));
+    world.send(writer, &request);
+    world.sync();
+    assert!(policy_state(&world.shared).current().has_secret());
+    (world, writer)
+}
+
+#[test]
+fn the_secret_alone_leaves_the_data_unused() {
+    for path in ["/node", "/zookeeper/node"] {
+        let (mut world, writer) = with_initial_policy();
+        assert!(is_unused(&world.shared.tree.read()));
+        for request in [create(path, b"", 0), driver::delete(path)] {
+            world.send(writer, &request);
+            world.sync();
+            assert!(!is_unused(&world.shared.tree.read()), "{path}");
+        }
+    }
+}
+
+#[test]
+fn the_secret_alone_does_not_replace_the_rules_of_a_restored_snapshot() {
+    let (new_server, _) = with_initial_policy();
+    let mut source = Fixture::new(&[]);
+    source.separate();
+    let kept = GuardedNodes::of(&new_server.shared.tree.read());
+    kept.replace_in(&mut source.world.replayed(), |_, txn, _| {
+        panic!("it changes {:?}", txn.path())
+    });
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::security::logins::random;
 use crate::state::Server;
 use crate::tasks::local_client::submit_multi;
 use std::collections::{BTreeMap, BTreeSet};
-use zooid_config::internal::{ChangeSet, Policy, SubtreeAcl, is_replicated};
+use zooid_config::internal::{ChangeSet, PasswordMode, Policy, SubtreeAcl, is_replicated};
 use zooid_node::internal::{policy_state, policy_writer, replace_policy};
 use zooid_proto::ErrorCode;
 
@@ -33,6 +33,7 @@ pub(crate) struct PolicyChange {
     plans: Vec<PolicyPlan>,
     /// The new rules by path. A path without rules is removed.
     subtree_acls: BTreeMap<String, SubtreeAcl>,
+    password_mode: Option<PasswordMode>,
 }
 
 /// The result of an attempt to commit a change.
@@ -72,6 +73,14 @@ impl PolicyChange {
     pub(crate) fn of_subtree_acls(subtree_acls: BTreeMap<String, SubtreeAcl>) -> PolicyChange {
         PolicyChange {
             subtree_acls,
+            ..PolicyChange::default()
+        }
+    }
+
+    /// Sets the mode of session passwords.
+    pub(crate) fn of_password_mode(mode: PasswordMode) -> PolicyChange {
+        PolicyChange {
+            password_mode: Some(mode),
             ..PolicyChange::default()
         }
     }
@@ -144,6 +153,7 @@ impl PolicyChange {
                 entry.is_edit = self.edited.contains(name);
             }
         }
+        new.password_mode = self.password_mode.unwrap_or(old.password_mode);
         new.subtree_acls.extend(self.subtree_acls.clone());
         // A path without rules has no entry.
         (new.subtree_acls).retain(|_, rules| *rules != SubtreeAcl::default());

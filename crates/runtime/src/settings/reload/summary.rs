@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, fs};
 use zooid_config::internal::{
     ChangeSet, Lines, MemberConfig, OverriddenLine, Policy, SECRET_PASSWORDS_KEY, comparable_hash,
-    has_secret_passwords, parse_extensions,
+    parse_extensions, secret_passwords,
 };
 use zooid_health::internal::AccessReport;
 
@@ -215,7 +215,7 @@ fn login_rules(running: &MemberConfig, policy: &Policy) -> BTreeMap<String, Stri
     ];
     let mut rules = BTreeMap::from(rules.map(|(name, value)| (name.to_owned(), value)));
     // Release 0.1.2 lacks this setting. It is listed only when it is on, so that such members otherwise get the same fingerprint.
-    if has_secret_passwords(&parse_extensions(config)) {
+    if secret_passwords(&parse_extensions(config)) == Some(true) {
         rules.insert(SECRET_PASSWORDS_KEY.to_owned(), "true".to_owned());
     }
     rules
