@@ -84,6 +84,12 @@ impl Ensemble {
         }
     }
 
+    /// Starts an empty member that may found the ensemble without all voters.
+    pub(crate) fn found(&self, id: usize) -> Server {
+        fs::write(self.data(id).join("initialize"), "").expect("room");
+        self.start(id)
+    }
+
     pub(crate) fn start(&self, id: usize) -> Server {
         let mut server = Server::launch(zooid().arg("serve").arg("-c").arg(self.config(id)));
         server.port = self.ports[id - 1][2];

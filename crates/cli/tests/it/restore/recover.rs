@@ -44,7 +44,7 @@ async fn await_report(member: &Server, line: &str) {
 
 /// `/known` is durable on member 1, because every quorum included that member when it was written.
 async fn all_with_known(ensemble: &Ensemble) -> [Server; 3] {
-    let [one, two] = [1, 2].map(|id| ensemble.start(id));
+    let [one, two] = [1, 2].map(|id| ensemble.found(id));
     let client = one.client().await;
     put(&client, "/known").await;
     // This session is still open when the quorum is lost.

@@ -13,7 +13,7 @@ async fn a_member_that_was_reset_synchronises_and_keeps_a_copy() {
     let ensemble = Ensemble::new(dir.path(), 3);
     let data = ensemble.data(3);
     write_nodes(&data, &["/foreign"]).await;
-    let [one, _two] = [1, 2].map(|id| ensemble.start(id));
+    let [one, _two] = [1, 2].map(|id| ensemble.found(id));
     put(&one.client().await, "/app").await;
 
     let reset = |options| {
@@ -64,7 +64,7 @@ async fn a_reset_founder_keeps_the_stored_membership() {
     let ensemble = Ensemble::new(dir.path(), 3);
     let [_two, three] = [2, 3].map(|id| {
         ensemble.add_settings(id, "reconfigEnabled=true");
-        ensemble.start(id)
+        ensemble.found(id)
     });
     put(&three.client().await, "/app").await;
     let text = fs::read_to_string(ensemble.config(1)).expect("readable");
