@@ -7,8 +7,8 @@ pub use crate::overrides::member_sources::{
     ChangeSet, MemberSources, OverriddenLine, describe_saved, password_text_under,
 };
 pub use crate::overrides::policy::{
-    Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_access_setting, is_replicated,
-    is_stricter,
+    PasswordMode, Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_access_setting,
+    is_replicated, is_stricter,
 };
 pub use crate::overrides::precedence::{Changes, Lines, comparable_hash};
 pub use crate::overrides::reloadable::USERS_FILE;
@@ -48,9 +48,9 @@ pub fn autocreates_with_all_voters(config: &crate::Config) -> bool {
     config.parse_extensions().autocreates_with_all_voters
 }
 
-/// Whether `session.secretPasswords` is set.
-pub fn has_secret_passwords(extensions: &crate::Extensions) -> bool {
-    extensions.has_secret_passwords
+/// The value of `session.secretPasswords`, if it is set.
+pub fn secret_passwords(extensions: &crate::Extensions) -> Option<bool> {
+    extensions.secret_passwords
 }
 
 pub fn conditional_commit(extensions: &crate::Extensions) -> bool {

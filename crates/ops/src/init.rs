@@ -193,6 +193,8 @@ impl NewEnsemble {
             text += "\n";
             text += &zooid_pki::store_settings(&path("member.pem"), &path("ca.pem"));
             text += "# The HTTP port accepts HTTPS too.\nadmin.portUnification=true\n";
+            text +=
+                "# No client can take over the session of another.\nsession.secretPasswords=true\n";
         }
         if self.quorum_sasl {
             text += "\n# The members' password is in jaas.conf, which java.env names.\n\

@@ -178,7 +178,14 @@ impl DataDirs {
     /// writes or replaces must be writable.
     pub fn check(&self, files: &dyn FileSystem, autocreate: bool) -> Result<(), StoreError> {
         for dir in [self.log_dir(), self.snap_dir()] {
-            match files.stat(&dir).on("look at", &dir)? {
+            let found = files.stat(&dir);
+            if found
+                .as_ref()
+                .is_err_and(|it| it.kind() == PermissionDenied)
+            {
+                check_ancestors(files, &dir)?;
+            }
+            match found.on("look at", &dir)? {
                 Some(meta) if meta.is_dir => {}
                 Some(_) => return Err(directory(&dir, "is not a directory")),
                 None if autocreate => check_creatable(files, &dir)?,
@@ -360,6 +367,17 @@ fn parents(path: &Path) -> impl Iterator<Item = &Path> {
             dir
         }
     })
+}
+
+/// Names the ancestor that keeps this user from a directory, such as one that a start as root has created.
+fn check_ancestors(files: &dyn FileSystem, dir: &Path) -> Result<(), StoreError> {
+    if let Some(closed) = parents(dir).find(|parent| files.stat(parent).is_ok())
+        && let Err(error) = files.may_write(closed)
+    {
+        let (path, what) = (closed.to_owned(), error.to_string());
+        return Err(StoreError::NotWritable { path, what });
+    }
+    Ok(())
 }
 
 /// Checks that a missing directory can be created.

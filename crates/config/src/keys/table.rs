@@ -118,7 +118,7 @@ keys! {
         SerializeLastProcessedZxid, "serializeLastProcessedZxid.enabled", Property, Bool, "true", "", Honoured, "Writes the last processed zxid at the end of each snapshot.";
         CloseSessionTxn, "closeSessionTxn.enabled", Property, Bool, "true", "", Honoured, "Lists a session's ephemeral nodes in the transaction that closes it.";
         SnapRetainCount, "autopurge.snapRetainCount", File, Int, "3", "snapshots, at least 3", Honoured, "Number of snapshots that a purge retains, with the logs that they need.";
-        PurgeInterval, "autopurge.purgeInterval", File, Text, "0", "hours, or with a unit: ms, s, m, h or d; 0 or less: off; unset: 1", Honoured, "Interval between purges of old snapshots and logs. Apache ZooKeeper does not purge by default.";
+        PurgeInterval, "autopurge.purgeInterval", File, Text, "0", "hours, or with a unit: ms, s, m, h or d; 0 or less: off; unset: 1", Honoured, "Interval between purges of old snapshots and logs. Apache ZooKeeper does not purge by default, so while this is unset its files are kept.";
         CommitLogCount, "commitLogCount", Property, DecimalInt, "500", "proposals, at least 500; unset: 100000", Honoured, "Maximum lag, in committed proposals, from which a member catches up without a snapshot. Up to 32 MiB of proposals are cached in memory, and the rest are read from the log.";
         SnapshotSizeFactor, "snapshotSizeFactor", Property, Double, "0.33", "0 to 1; 0: no limit; negative: off; unset: 0.33, but never below commitLogCount", Honoured, "Maximum lag, as a fraction of the snapshot size, from which a member catches up from the on-disk log. Zooid compares transaction and node counts; Apache ZooKeeper compares file sizes.";
         AllowDiscontinuousProposals, "test.allowDiscontinuousProposals", Property, Bool, "false", "", NoEffect("a gap in the log is never accepted"), "Disables the check that zxids are consecutive. For tests.";
@@ -284,7 +284,7 @@ keys! {
         ServerRealm, "zookeeper.server.realm", CommandLine, Text, "", "", Honoured, "Realm of the other members, unless quorum.auth.kerberos.servicePrincipal includes one. Defaults to this member's realm.";
         + KerberosShutdownTimeout, "kerberos.shutdownTimeoutMs", Property, Text, "", "ms", NoEffect(KERBEROS), "Shutdown timeout of the thread that renews tickets.";
         + Administrators, "administrators", Property, Text, "", "NAME:HASH,...; HASH is the SHA-256 of the secret, in hexadecimal", Honoured, "Administrators in addition to those of zooid admin add. Only in Zooid.";
-        + SecretPasswords, "session.secretPasswords", Property, Bool, "false", "", Honoured, "Derives the passwords of new sessions from a replicated secret, so that no client can take over another's session. All members must run Zooid 0.1.3 or later.";
+        + SecretPasswords, "session.secretPasswords", Property, Bool, "", "default: true on a secured ensemble", Honoured, "Derives the passwords of new sessions from a replicated secret, so that no client can take over another's session; see [Session passwords](security.md#session-passwords). Only in Zooid.";
     }
     "SASL between members" {
         QuorumSaslEnable, "quorum.auth.enableSasl", File, Bool, "false", "", Honoured, "Enables SASL authentication between members. The JAAS file lists the accepted credentials.";

@@ -424,9 +424,12 @@ impl Config {
     /// Whether metrics name the busiest paths, clients and sessions. Metrics need no login, so a server whose clients
     /// must authenticate shows these only on request.
     pub fn shows_hottest(&self) -> bool {
-        let requires_login =
-            self.requires_client_certificate() || !self.settings.enforced_schemes.is_empty();
-        self.metrics.hottest > 0 && (self.admin.hottest_is_set || !requires_login)
+        self.metrics.hottest > 0 && (self.admin.hottest_is_set || !self.requires_authentication())
+    }
+
+    /// Whether every client needs a login or a certificate.
+    pub fn requires_authentication(&self) -> bool {
+        self.requires_client_certificate() || !self.settings.enforced_schemes.is_empty()
     }
 }
 

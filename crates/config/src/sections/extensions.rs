@@ -30,8 +30,8 @@ pub struct Extensions {
     pub fast_failover: bool,
     /// The silence after which a member with fast failover suspects another, ms.
     pub failure_timeout_ms: u64,
-    /// Whether new sessions get passwords that only the members can derive.
-    pub(crate) has_secret_passwords: bool,
+    /// Whether new sessions get passwords that only the members can derive, if that is configured.
+    pub(crate) secret_passwords: Option<bool>,
     /// The zxid counter at which this member, as the leader, ends its epoch.
     pub(crate) last_counter: u32,
     /// A leader hands over to a member with a higher one.
@@ -75,7 +75,7 @@ impl Extensions {
             fast_failover: v.bool(Key::FastFailover),
             failure_timeout_ms: u64::try_from(v.long(Key::FailureTimeout))
                 .unwrap_or(MIN_FAILURE_TIMEOUT_MS),
-            has_secret_passwords: has_secret_passwords(v),
+            secret_passwords: secret_passwords(v),
             last_counter: last_counter(v),
             leader_priority: leader_priority(v),
             linearizable_reads: v.bool(Key::LinearizableReads),
@@ -118,10 +118,10 @@ fn administrators(v: &mut Values) -> BTreeMap<String, String> {
 }
 
 /// A misspelt value must not leave the sessions unprotected.
-fn has_secret_passwords(v: &mut Values) -> bool {
+fn secret_passwords(v: &mut Values) -> Option<bool> {
     let is_bool = |text: &str| strict_bool(text).is_some();
     only(v, Key::SecretPasswords, is_bool, "expected true or false");
-    v.bool(Key::SecretPasswords)
+    strict_bool(&v.text(Key::SecretPasswords)?)
 }
 
 /// Java starts the counter at the low 32 bits of the value. Readers of the log would take that jump for missing

@@ -254,6 +254,7 @@ async fn ensure_free_space(
         // The backup's progress is not known yet, so only the ordinary purge removes its logs.
         let (max, needed) = (*retain.end(), config.backup.as_ref().map(|_| 0));
         let purging = tokio::task::spawn_blocking(move || {
+            purge::remove_archives(&*files, &dirs);
             for count in retain
                 .rev()
                 .take_while(|_| space::explain_full(&dirs).is_some())
@@ -322,9 +323,11 @@ async fn read(
             }
         };
         let mut loaded_at = clock.now();
-        let opened = startup::open(&files, &dirs, &settings, &options, &mut progress, || {
-            loaded_at = clock.now();
-            loaded_at
+        let opened = purge::track_inherited(&*files, &dirs, || {
+            startup::open(&files, &dirs, &settings, &options, &mut progress, || {
+                loaded_at = clock.now();
+                loaded_at
+            })
         })?;
         log_recovery(&opened, start.elapsed());
         Ok((locks, opened, loaded_at.mono_ms))
