@@ -119,6 +119,7 @@ class Scenario:
         self.primary.ensemble.end()
         for member in self.primary.members:
             replace_disk(member)
+        self.primary.ensemble.initialize(*self.primary.members)
         self.primary.boot()
         empty = State()
         self.workload.stamp(self.primary, empty)
