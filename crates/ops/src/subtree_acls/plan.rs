@@ -407,7 +407,8 @@ mod tests {
     #[test]
     fn a_wildcard_is_explained() {
         for (path, above) in [("/kafka/*", "/kafka"), ("/*", "/"), ("/a/b-*/c", "/a")] {
-            assert!(missing_node(path).contains(&format!("rule at {above} covers")));
+            let refusal = missing_node(path).unwrap_err().to_string();
+            assert!(refusal.contains(&format!("rule at {above} covers")));
         }
     }
 }
