@@ -50,6 +50,7 @@ def running_cluster(
             for member in cluster.ensemble.members:
                 setup(member)
         first, second, last = cluster.ensemble.members
+        cluster.ensemble.initialize(last, first)
         for member in (last, first):
             cluster.start(member)
         eventually(lambda: last.mode() == "leader", lambda: f"{last!r} leads: {cluster.ensemble.state()}")

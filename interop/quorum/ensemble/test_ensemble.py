@@ -713,7 +713,9 @@ def test_data_is_replaced_only_after_a_reset(ensemble):
         client.close()
         member.stop()
         # The others are there first and know nothing.
-        ensemble.start(*[other for other in ensemble.members if other is not member])
+        others = [other for other in ensemble.members if other is not member]
+        ensemble.initialize(*others)
+        ensemble.start(*others)
         # A history without any write would give way to the member's.
         client = ensemble.wait_ready().client()
         client.create("/new")

@@ -42,6 +42,7 @@ def test_old_volume_stays_out_until_its_data_is_moved(folder):
             Path(old.data, "version-2", name).write_text("20")
         second.wipe()
         third.wipe()
+        ensemble.initialize(second, third)
         leader = start(ensemble, second, third)
         put(leader, "/new")
         ensemble.start(old)

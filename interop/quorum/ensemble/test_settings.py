@@ -171,6 +171,7 @@ def test_unreachable_first_address(ensemble):
 def test_election_port_in_use(ensemble):
     member = ensemble.members[0]
     member.settings["electionPortBindRetry"] = "2"
+    ensemble.initialize(*ensemble.members[1:])
     with socket.create_server(("127.0.0.1", member.election_port)):
         ensemble.start()
         eventually(lambda: member.process.poll() is not None, "it ends")

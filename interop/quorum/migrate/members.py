@@ -4,6 +4,7 @@ import json
 import os
 import socket
 import subprocess
+from pathlib import Path
 
 from harness import wire
 from harness.control import KINDS, Control
@@ -108,6 +109,9 @@ class ScriptedEnsemble:
 
     def begin(self, kinds, first):
         """Starts those in `first` alone, of which the highest then leads, then the others."""
+        for member in first:
+            os.makedirs(member.server.data, exist_ok=True)
+            Path(member.server.data, "initialize").touch()
         for group in (first, [one for one in self.members if one not in first]):
             for member in group:
                 member.start(kinds[member.sid - 1])

@@ -53,6 +53,7 @@ def test_member_that_lists_only_itself(folder, kinds):
     for member in ensemble.members:
         member.client_port_in_line = True
     try:
+        ensemble.initialize(*others)
         ensemble.start(*others)
         for member in others:
             member.wait_ready()

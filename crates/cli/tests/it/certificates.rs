@@ -120,6 +120,7 @@ fn members_with_wildcard_addresses_verify_each_other() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
         write("myid", &own.to_string());
+        write("initialize", "");
         write("keys.pem", &issue(&authority, &format!("127.0.0.{own}"), &[]));
         write("trust.pem", &authority.pem());
         let mut config = format!(
