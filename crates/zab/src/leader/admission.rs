@@ -29,7 +29,8 @@ impl Leader {
         let sid = handler.sid;
         let is_overdue = core.now >= handler.last_received + core.params.tick_ms / 2;
         if core.ignores_subtree_acls(sid) {
-            if self.has_zooid_quorum(LearnerHandler::is_synced, core) {
+            // Java reconnects at once, so the refusal waits too.
+            if is_overdue && self.has_zooid_quorum(LearnerHandler::is_synced, core) {
                 return self.reject(conn, JAVA_REFUSAL, core);
             }
             // The ensemble stays available if the Zooid voters fail to join.

@@ -89,6 +89,10 @@ impl Learner {
                 core,
             );
         }
+        for conn in (self.observers).select(|one| one.is_identified() && is_refused(one.sid, core))
+        {
+            self.reject(conn, JAVA_REFUSAL, core);
+        }
         self.observers.ping(core.store.applied(), core);
     }
 
@@ -118,14 +122,20 @@ impl Learner {
 
     fn start_sync(&mut self, conn: ConnId, position: i64, core: &mut PeerContext) {
         let sid = self.observers.handler_mut(conn).sid;
-        if core.ignores_subtree_acls(sid) && core.hears_zooid_quorum() {
-            return self.reject(conn, JAVA_REFUSAL, core);
+        if is_refused(sid, core) {
+            // Java reconnects at once, so only the next half tick closes the connection.
+            return;
         }
         let started = self.observers.start_sync(conn, position, self.epoch, core);
         if let Err(why) = started {
             self.reject(conn, why, core);
         }
     }
+}
+
+/// Whether the observer `sid` runs Java, although the voters can enforce the subtree ACLs without it.
+fn is_refused(sid: Sid, core: &PeerContext) -> bool {
+    core.ignores_subtree_acls(sid) && core.hears_zooid_quorum()
 }
 
 impl LearnerMaster for Learner {

@@ -2,7 +2,7 @@
 
 use zooid_proto::provenance::Provenance;
 use zooid_zab::internal::quorum_view;
-use zooid_zab::{Peer, Sid};
+use zooid_zab::{Peer, Role, Sid};
 
 use crate::world::World;
 
@@ -53,6 +53,12 @@ fn a_java_voter_stays_out_until_the_last_rule_is_removed() {
     roll_back(&mut world, 1);
     assert_stays_out(&mut world, 1);
     assert_eq!(excluded(&world), [1]);
+    // The leader's delay limits the attempts of a learner that has no backoff.
+    world.wire.clear();
+    world.until(5_000, |world| world.wire.iter().any(|it| it.0 == 1));
+    let role = world.servers[&1].role;
+    world.pass(900);
+    assert!(matches!(role, Role::Following { .. }) && world.servers[&1].role == role);
     let leader = world.servers.get_mut(&3).unwrap().peer.as_mut().unwrap();
     leader.set_enforces_subtree_acls(false);
     world.settle(10_000);
