@@ -400,8 +400,8 @@ fn excluded_member(survey: &Survey, id: Option<i64>, name: String) -> Option<Fin
             Level::Blocker,
             name,
             "runs Apache ZooKeeper, which cannot enforce the subtree ACLs, so the leader does not synchronise it",
-            "run Zooid on it. To roll back instead, give the nodes ACLs of their own, and run \
-             `zooid subtree-acl remove` for each rule",
+            "run Zooid on it again. Before a rollback, resolve the blockers of `zooid migrate plan --to java`, which \
+             include `zooid subtree-acl remove` for each rule",
         )
     })
 }

@@ -288,12 +288,12 @@ impl Wait {
             WaitReason::Loopback { .. } => "name its host in that line, or set `quorumListenOnAllIPs=true` in its zoo.cfg, and restart it".to_owned(),
             WaitReason::Removed => format!("if it is joining, repeat `zooid member add HOST`. Otherwise stop it; to add it again, first run `zooid reset -c {config}` there, which preserves a copy"),
             WaitReason::MissingCommit { after_zxid } => format!(
-                "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. To accept the loss, {}",
+                "put a member's missing snapshots, logs or volume back, and restart it; or restore a backup. {}",
                 acceptance(after_zxid)
             ),
             WaitReason::MissingLog { after_zxid } => format!(
                 "set dataLogDir to the directory that Apache ZooKeeper used, mount its volume, and restart each member. \
-                 To accept the data without the logs, {}",
+                 {}",
                 acceptance(after_zxid)
             ),
             WaitReason::Disk => "if this lasts, check the disks of its dataDir and dataLogDir; the member rejoins once they respond".to_owned(),
@@ -335,10 +335,13 @@ impl Wait {
 /// Returns the steps that continue with the most complete copy, which ends at `last_zxid`.
 fn acceptance(last_zxid: i64) -> &'static str {
     match last_zxid {
-        0 => "stop all members, run `zooid reset -c zoo.cfg` on each, and start them",
+        0 => {
+            "To give up all data and start with an empty tree, stop all members, run `zooid reset -c zoo.cfg` on \
+             each, and start them"
+        }
         _ => {
-            "stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with --alone on an \
-             observer), follow its plan, and start it"
+            "To accept the loss, stop only the member with the latest data, run `zooid recover -c zoo.cfg` there (with \
+             --alone on an observer), follow its plan, and start it"
         }
     }
 }

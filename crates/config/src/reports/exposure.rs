@@ -69,14 +69,16 @@ fn admin_port(config: &Config) -> Vec<String> {
     const CLOSE: &str =
         "admin.enableServer=false, or restrict the port with admin.serverAddress=127.0.0.1";
     let port = config.admin.port;
-    let mut items = vec![
-        format!(
-            "HTTP port {port} serves /metrics, the probes and the console's page without a login. Close them with {CLOSE}."
-        ),
-        "/loglevel lets callers with all permissions on the root node change the log level; under the default ACL that \
-         is every local program. Restrict the ACL of /, or set admin.enableServer=false."
-            .to_owned(),
-    ];
+    let mut items = vec![format!(
+        "HTTP port {port} serves /metrics, the probes and the console's page without a login. Close them with {CLOSE}."
+    )];
+    if !config.requires_authentication() {
+        items.push(
+            "/loglevel lets every local program change the log level, until an ACL protects a node or clients must \
+             log in. Restrict the ACL of /, or set admin.enableServer=false."
+                .to_owned(),
+        );
+    }
     if config.ensemble.is_some() {
         items.push(format!(
             "/commands/initial_configuration shows the configuration file, without passwords and comments. Close it \

@@ -145,7 +145,7 @@ async fn request(
         200 => return Ok(response),
         401 | 403 => {
             "it requires all permissions on /, and on a secured ensemble an open ACL does not count: pass \
-             --admin-file, or use --auth digest:USER:PASSWORD"
+             --admin-file, or use --auth digest:USER:PASSWORD for a user that the ACL of / names"
         }
         404 => "Apache ZooKeeper has this command from 3.9 on: use --data-dir",
         429 => "it is rate-limited: wait, or lower admin.rateLimiterIntervalInMS",

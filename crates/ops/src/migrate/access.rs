@@ -140,7 +140,8 @@ fn compare_isolation(report: &AccessReport, add: &mut impl FnMut(Level, &str, &s
         add(
             Level::Blocker,
             "has subtree ACLs, which Java would not enforce",
-            "give the nodes ACLs of their own, and then run `zooid subtree-acl remove` for each rule",
+            "give the nodes ACLs of their own with `zooid cli setAcl -R`, and then run `zooid subtree-acl remove` for each \
+             rule, ancestors first",
         );
     }
     if report.uses_secret_passwords() {
