@@ -339,7 +339,8 @@ def test_a_local_change_is_reported_until_all_members_have_it(deploy):
 
 
 def test_status_compares_access_rules_after_a_slow_save_of_the_policy(deploy):
-    d = deploy(login=APP, read_only=True)
+    # Without secret passwords, the local change commits the first policy.
+    d = deploy(login=APP, read_only=True, settings={"session.secretPasswords": "false"})
     first, *others = d.running()
     with block_opens(host.conf / "zoo.cfg" for host in others):
         first.zooid("reload", "--set", f"{REQUIRE}=true", "--local", "-c", CONFIG, "--force")

@@ -53,11 +53,18 @@ def deploy(request: pytest.FixtureRequest, bridge: None, folder: str) -> Callabl
     `read_only` keeps the first members, and the commands on their hosts, from writing to their configuration directories."""
 
     def start(
-        members: int = 3, spares: int = 0, secure: bool = False, login: tuple[str, str] | None = None, read_only: bool = False
+        members: int = 3,
+        spares: int = 0,
+        secure: bool = False,
+        login: tuple[str, str] | None = None,
+        read_only: bool = False,
+        settings: Settings | None = None,
     ) -> Deployment:
         profile = Profile("custom", tls=secure, quorum_sasl=secure, read_only=False)
         deployment = create_deployment(request, folder, members + spares, profile)
         hosts = deployment.install(members, login)
+        for host in hosts if settings else ():
+            host.configure(settings or {})
         for host in hosts if read_only else ():
             host.protect_configuration()
         deployment.start(hosts)

@@ -239,6 +239,7 @@ def test_unreachable_leader_is_logged(ensemble: Ensemble) -> None:
     # One follower at a time, because together they could elect server 2.
     for member in (first, second):
         ensemble.end()
+        ensemble.initialize(third, member)
         start(third, hosts)
         start(member, hosts)
         eventually(lambda: re.search(told, member.log()), "%r says why it does not follow" % member)

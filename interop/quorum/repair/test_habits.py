@@ -99,7 +99,7 @@ def test_a_removal_takes_effect_after_a_wipe_of_all_members(deploy):
     cluster.stop()
     for member in cluster.members:
         shutil.rmtree(faults.directory(member))
-    cluster.serve(*cluster.members[:3])
+    cluster.found(*cluster.members[:3])
     succeed("member", "remove", "3", "-c", first.config, on=first)
     third.stop()
     cluster.wait_for_finding("a single failure loses the quorum", first)
