@@ -144,8 +144,8 @@ async fn request(
     let advice = match status {
         200 => return Ok(response),
         401 | 403 => {
-            "it requires all permissions on /, and on a secured ensemble an open ACL does not count: pass \
-             --admin-file, or use --auth digest:USER:PASSWORD for a user that the ACL of / names"
+            "it requires all permissions on /, and on a secured ensemble its ACL must name the user: pass \
+             --admin-file, or use --auth digest:USER:PASSWORD"
         }
         404 => "Apache ZooKeeper has this command from 3.9 on: use --data-dir",
         429 => "it is rate-limited: wait, or lower admin.rateLimiterIntervalInMS",
