@@ -35,7 +35,9 @@ def _wait_for_copies(site: Deployment, ledger: Ledger, survivor: Host) -> None:
     with survivor.session(site.login) as session:
         require(ledger.write(session).code == OK, "the last write before the loss failed")
         ledger.resolve(read_tree(session))
-    require(within(backup.CATCH_UP_TIMEOUT_S, lambda: backup.latest_point(site).zxid >= ledger.last_zxid), "the backup does not catch up")
+    # A writer that was sent a snapshot leaves a gap, which only the members that are about to be lost can fill.
+    faults = list(backup.completeness(site, ledger))
+    require(not faults, "; ".join(faults))
 
 
 def boot_lost_hosts(site: Deployment, ledger: Ledger, lost: list[Host]) -> None:
