@@ -63,6 +63,8 @@ def test_emptying_all_members_starts_afresh(deploy, folder, setup):
     cluster.stop()
     for file in Path(folder).glob("*/*/version-2/[!.]*"):
         file.unlink()
+    # The configuration of `zooid init` founds once.
+    cluster.initialize(*cluster.members)
     cluster.serve()
     cluster.require_nodes(old=0)
     cluster.require_no_alarm()

@@ -19,7 +19,7 @@ from quorum.ensemble.checks import is_logged, send_without_a_quorum
 from quorum.reconfig.members import RECONFIG_SETTINGS, connect, read_config, reconfig
 
 from . import faults
-from .cluster import Cluster, advice, count, fill, follow, require_not_serving, separate_logs, succeed
+from .cluster import Cluster, advice, count, fill, follow, require_not_serving, same_trees, separate_logs, succeed
 from .test_growth import ORIGINS, grow, run_alone
 
 pytestmark = pytest.mark.full
@@ -57,7 +57,9 @@ each_older = pytest.mark.parametrize(
 @pytest.mark.parametrize("stop", [Server.stop, Server.kill])
 def test_upgrade_rollback_and_second_upgrade(folder, older, stop):
     cluster = Cluster(folder, setup=older)
-    cluster.begin()
+    # A Java member that has never logged looks like one that lost its log, and recovers from a peer.
+    fill(cluster.begin(), "/early", 5)
+    same_trees(cluster)
     steps = [(version, member) for version in (current, older, current) for member in cluster.members]
     for step, (version, member) in enumerate(steps):
         stop(member)
