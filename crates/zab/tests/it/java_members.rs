@@ -21,7 +21,7 @@ fn protected(observers: i64, observer_master_port: u16) -> World {
     world
 }
 
-/// Restarts a member as one that sends neither heartbeats nor data reports, and lacks the last write.
+/// Restarts a member as one that sends neither heartbeats nor data reports, and is missing the last write.
 fn roll_back(world: &mut World, sid: Sid) {
     world.crash(sid);
     world.propose(3);

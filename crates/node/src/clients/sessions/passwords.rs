@@ -156,7 +156,7 @@ impl SessionPasswords {
         }
     }
 
-    /// Returns the password that a session gets at a handshake, or `None` if this member lacks the secret for it.
+    /// Returns the password that a session gets at a handshake, or `None` if this member is missing the secret for it.
     pub(crate) fn of(&self, id: i64) -> Option<[u8; 16]> {
         match has_secret_password(id) && !self.state().issues_only_public() {
             true => self.secret_password(id),
