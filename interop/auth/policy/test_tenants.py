@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import wire
+from harness import network, wire
 from harness.access_rules import admits, log_in, public_password
 from harness.ensemble import Ensemble
 from harness.expect import DEADLINE_S, eventually
@@ -220,6 +220,25 @@ def test_securing_an_ensemble_makes_the_passwords_secret(deploy, command):
     assert is_secret(connect(first))
 
 
+@pytest.mark.parametrize("fault", ["firewall", pytest.param("down", marks=full)])
+def test_a_member_that_does_not_answer_leaves_no_password_public(deploy, fault):
+    d = deploy()
+    first, second, third = d.running()
+    if fault == "down":
+        third.stop()
+    else:
+        network.firewall(f"ip saddr {{ {first.ip}, {second.ip} }} tcp dport 2181 drop", prefix=third.network.prefix)
+    for host in first, second:
+        host.zooid("passwd", f"{CONF}/users", APP[0], input=APP[1])
+        if fault == "down":
+            host.stop()
+            host.start()
+        else:
+            host.zooid("reload", "--local", "-c", CONFIG)
+    d.wait_ready()
+    assert is_secret(connect(first)) and is_secret(connect(second))
+
+
 @pytest.mark.parametrize("secure", [False, True])
 def test_the_first_session_is_secret_with_a_password_file_or_tls(deploy, secure):
     d = deploy(secure=True) if secure else deploy(login=APP)
@@ -271,6 +290,12 @@ def test_passwords_are_secret_only_between_a_migration_and_a_prepared_rollback(f
             ensemble.start(other)
             ensemble.wait_ready()
 
+        assert not is_secret(leader.client())
+        # The Java member is remembered while it is down, also by a new leader.
+        other.stop()
+        ensemble.wait_ready()
+        subprocess.run([ZOOID, "transfer-leader", "-c", ensemble.leader().config], timeout=DEADLINE_S, check=True)
+        ensemble.wait_ready()
         assert not is_secret(leader.client())
         switch("z")
         eventually(lambda: is_secret(leader.client()), "the last migrated member enables secret passwords")

@@ -7,6 +7,7 @@
 use crate::admin::cluster;
 use crate::settings::reload::commit::{CommitResult, PolicyChange};
 use crate::state::Server;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -29,9 +30,9 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(16);
 enum Goal {
     /// Commit this mode, and a secret if there is none.
     Commit(PasswordMode),
-    /// Commit [`PasswordMode::Secret`] once every member supports secret passwords.
+    /// Commit [`PasswordMode::Secret`] unless a member is known to run Java.
     Enable,
-    /// Find out whether they still do. The mode survives a rollback to Java, and so can precede a second migration.
+    /// Find out whether one does. The mode survives a rollback to Java, and so can precede a second migration.
     VerifySupport,
     /// Commit [`PasswordMode::Public`] once every member has turned secret passwords off.
     Disable,
@@ -65,9 +66,9 @@ impl Goal {
 
 /// What a member has answered.
 enum Answer {
-    /// It supports secret passwords. Before release 0.2, its report has the defaults.
+    /// It runs Zooid. The report of release 0.1.4 has the defaults.
     Supported(PasswordReport),
-    /// It runs Apache ZooKeeper, or a release before 0.1.3.
+    /// It runs Apache ZooKeeper, or did when this member last heard from it.
     Unsupported,
     Missing,
 }
@@ -93,6 +94,7 @@ struct Inputs {
     goal: Goal,
     version: i64,
     leadership: Option<Leadership>,
+    java_members: BTreeSet<i64>,
     can_submit: bool,
 }
 
@@ -145,6 +147,7 @@ async fn advance(server: &Server, current: &mut Option<Attempts>) {
         goal,
         version,
         leadership: server.leadership(),
+        java_members: java_members(server),
         can_submit: shared.is_running() && shared.is_serving(),
     };
     let can_submit = inputs.can_submit;
@@ -184,19 +187,10 @@ impl Attempts {
                 .have_all_support(server)
                 .await
                 .then_some(PasswordMode::Secret),
-            Goal::VerifySupport => {
-                self.have_all_support(server).await;
-                let is_missing = password_state(&server.shared).support == MemberSupport::Missing;
-                return if is_missing {
-                    Outcome::Retry
-                } else {
-                    Outcome::Done
-                };
-            }
+            Goal::VerifySupport if self.have_all_support(server).await => return Outcome::Done,
+            Goal::VerifySupport => None,
             Goal::Disable => {
-                let accepts_public = |it: &(i64, Answer)| {
-                    matches!(it.1, Answer::Unsupported) || it.1.is(|it| it.is_off)
-                };
+                let accepts_public = |it: &Answer| matches!(it, Answer::Unsupported) || it.is(|it| it.is_off);
                 let answers = ask_others(server).await;
                 answers
                     .iter()
@@ -214,27 +208,18 @@ impl Attempts {
         }
     }
 
-    /// Asks the other members, and records the result. A member that does not answer changes nothing.
+    /// Asks the other members, and records the result.
+    ///
+    /// Only a member that is known to run Java keeps the passwords public. Otherwise a failed host or a firewall would
+    /// leave sessions open to takeover for as long as they last.
     async fn have_all_support(&self, server: &Server) -> bool {
         let answers = ask_others(server).await;
-        let have_all = answers.iter().all(|(_, it)| it.is(|_| true));
-        if have_all {
-            set_password_support(&server.shared, MemberSupport::AsRecorded);
-        } else if answers
-            .iter()
-            .any(|(_, it)| matches!(it, Answer::Unsupported))
-        {
-            set_password_support(&server.shared, MemberSupport::Missing);
-        }
-        let is_first_attempt = self.delay == CHECK_INTERVAL;
-        if !have_all && is_first_attempt && !password_state(&server.shared).is_enabled() {
-            let others = answers.iter().filter(|(_, it)| !it.is(|_| true));
-            let members = Vec::from_iter(others.map(|(id, _)| id.to_string())).join(",");
-            tracing::warn!(
-                members,
-                "session passwords stay public until these members answer on their client ports, and run Zooid"
-            );
-        }
+        let have_all = !answers.iter().any(|it| matches!(it, Answer::Unsupported));
+        let support = match have_all {
+            true => MemberSupport::AsRecorded,
+            false => MemberSupport::Missing,
+        };
+        set_password_support(&server.shared, support);
         have_all
     }
 
@@ -246,7 +231,7 @@ impl Attempts {
         let answers = ask_others(server).await;
         if !answers
             .iter()
-            .all(|(_, it)| it.is(|it| !it.issues_only_public))
+            .all(|it| it.is(|it| !it.issues_only_public))
         {
             self.all_secret_since = None;
             return false;
@@ -286,31 +271,34 @@ impl Attempts {
     }
 }
 
-/// Returns the answer of each other member, with its server ID.
-async fn ask_others(server: &Server) -> Vec<(i64, Answer)> {
+fn java_members(server: &Server) -> BTreeSet<i64> {
+    let view = server.member().map(|member| member.view.lock().clone());
+    view.map(|it| it.java_members.clone()).unwrap_or_default()
+}
+
+/// Asks each other member on its client port. The election port has the last word on one that does not answer there.
+async fn ask_others(server: &Server) -> Vec<Answer> {
     let Some(ensemble) = (server.config().ensemble.as_ref()).filter(|_| server.member().is_some())
     else {
         return Vec::new();
     };
     let survey = cluster::survey(server, |_| true).await;
+    let java_members = java_members(server);
     let answer = |id| {
         if let Some((_, report)) = survey.reports().find(|(_, it)| it.id == Some(id)) {
-            return match access_of(report).filter(|it| it.isolation.is_some()) {
-                Some(access) => Answer::Supported(access.passwords.unwrap_or_default()),
-                None => Answer::Unsupported,
-            };
+            let passwords = access_of(report).and_then(|it| it.passwords);
+            return Answer::Supported(passwords.unwrap_or_default());
         }
-        let mut serving = survey.serving();
-        match serving
-            .any(|(member, it)| member.id == Some(id) && it.kind == ServerImplementation::Java)
-        {
+        let answers_as_java = (survey.serving())
+            .any(|(member, it)| member.id == Some(id) && it.kind == ServerImplementation::Java);
+        match answers_as_java || java_members.contains(&id) {
             true => Answer::Unsupported,
             false => Answer::Missing,
         }
     };
     let ids = cluster::membership(server).members.into_keys();
     let others = ids.filter(|&id| id != ensemble.sid);
-    others.map(|id| (id, answer(id))).collect()
+    others.map(answer).collect()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Recognises the members that would serve the tree without its subtree ACLs.
+//! Recognises the members that run Apache ZooKeeper, and so would serve the tree without its subtree ACLs.
 
 use super::PeerContext;
 use crate::io::Sid;
@@ -8,11 +8,15 @@ pub(crate) const JAVA_REFUSAL: &str = "it runs Apache ZooKeeper, which cannot en
      it, or remove the rules with `zooid subtree-acl remove`";
 
 impl PeerContext {
-    /// Whether a subtree ACL is enforced, and the last notification of `sid` had no data report. Every learner
-    /// finds its master through notifications, and only Java's lack the report.
-    pub(crate) fn ignores_subtree_acls(&self, sid: Sid) -> bool {
+    /// Whether the last notification of `sid` had no data report. Every learner finds its master through
+    /// notifications, and only Java's come without one.
+    pub(crate) fn runs_java(&self, sid: Sid) -> bool {
         let reports = &self.elections.reports;
-        self.enforces_subtree_acls && reports.has_heard_from(sid) && reports.last_of(sid).is_none()
+        reports.has_heard_from(sid) && reports.last_of(sid).is_none()
+    }
+
+    pub(crate) fn ignores_subtree_acls(&self, sid: Sid) -> bool {
+        self.enforces_subtree_acls && self.runs_java(sid)
     }
 
     /// Whether this server is in contact with a quorum of Zooid voters on the election port.

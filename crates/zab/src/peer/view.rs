@@ -30,6 +30,8 @@ pub struct QuorumView {
     pub awaits_disk: bool,
     /// Set if it keeps failing to join a leader.
     pub join_failure: Option<JoinFailure>,
+    /// The members that ran Apache ZooKeeper when it last heard from them.
+    pub java_members: BTreeSet<Sid>,
     /// From a leader: the Java members that it does not synchronise, because a subtree ACL is enforced.
     pub excluded: BTreeSet<Sid>,
 }
@@ -81,13 +83,13 @@ impl Peer {
                 && !elections.detector.is_suspected(*sid)
         };
         let listed = [&core.committed, core.last_seen()].map(|it| it.membership().members.keys());
+        let listed = listed.into_iter().flatten().copied();
         let proposed = core.proposed_config.as_ref();
         QuorumView {
             members,
             headroom: headroom.collect(),
-            contacts: (listed.into_iter().flatten().copied())
-                .filter(is_in_contact)
-                .collect(),
+            contacts: listed.clone().filter(is_in_contact).collect(),
+            java_members: listed.filter(|&sid| core.runs_java(sid)).collect(),
             proposed: proposed
                 .filter(|it| it.version() > core.committed.version())
                 .map(|it| it.membership().clone()),
