@@ -104,7 +104,7 @@ impl Administrator {
         let own_host = token.address.ip().to_string();
         let (secure_port, tls) = match token.uses_tls {
             true => (None, Some(member_tls::for_all(&config, own_host, tls)?)),
-            false => member_tls::for_other_hosts(&config, own_host, tls).unzip(),
+            false => member_tls::for_other_hosts(&config, own_host, tls)?.unzip(),
         };
         let security = Security { tls, login: None }.with_administrator(token.secret);
         Ok(Administrator {

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::time;
-use zooid_client::{Security, Stream};
+use zooid_client::{Security, Stream, is_refusal};
 use zooid_proto::address::endpoint;
 use zooid_proto::admin::{CONTROL_GREETING, CONTROL_WORD};
 
@@ -36,7 +36,12 @@ pub enum CallError {
 
 impl From<io::Error> for CallError {
     fn from(error: io::Error) -> CallError {
-        CallError::Unreachable(error.to_string())
+        CallError::Unreachable(match is_refusal(&error) {
+            true => format!(
+                "{error}; pass a --tls-ca and a --cert that suit it, and list it in --server by a name in its certificate"
+            ),
+            false => error.to_string(),
+        })
     }
 }
 

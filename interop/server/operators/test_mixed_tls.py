@@ -14,7 +14,7 @@ pytestmark = pytest.mark.namespaces
 TLS_PORT = 2281
 
 
-def three_hosts(folder, without_tls=None, names=None):
+def three_hosts(folder, without_tls=None, names=None, is_unified=False):
     network.command("ip", "link", "set", "lo", "up")
     hosts = [network.address(sid) for sid in (1, 2, 3)]
     names = names or hosts
@@ -25,9 +25,9 @@ def three_hosts(folder, without_tls=None, names=None):
         member.port = 2181
         network.command("ip", "address", "replace", f"{member.host}/32", "dev", "lo")
         if member.sid != without_tls:
+            separate = {"secureClientPort": TLS_PORT, "secureClientPortAddress": member.host}
+            member.settings |= {"client.portUnification": "true"} if is_unified else separate
             member.settings |= {
-                "secureClientPort": TLS_PORT,
-                "secureClientPortAddress": member.host,
                 "ssl.keyStore.location": f"{folder}/tls/{names[member.sid - 1]}.pem",
                 "ssl.trustStore.location": f"{folder}/tls/ca.pem",
                 "ssl.clientAuth": "none",
@@ -37,10 +37,21 @@ def three_hosts(folder, without_tls=None, names=None):
 
 
 @zooid_only
-def test_members_are_reached_if_their_certificates_omit_the_listed_hosts(folder):
+def test_members_whose_certificates_fail_verification_are_not_reached_in_plaintext(folder):
     with three_hosts(folder, names=["zk1", "zk2", "zk3"]) as ensemble:
         output = succeeds("admin", "list", "--config", ensemble.members[0].config)
-        require("skipped" not in output, output)
+        for other in ensemble.members[1:]:
+            says(output, f"skipped server.{other.sid} ({other.host}:{TLS_PORT})")
+        says(output, "--tls-ca")
+
+
+@zooid_only
+def test_a_unified_port_is_reached_over_tls(folder):
+    with three_hosts(folder, without_tls=2, is_unified=True) as ensemble:
+        local, plain, _ = ensemble.members
+        output = succeeds("admin", "list", "--config", local.config)
+        says(output, f"skipped server.2 ({plain.host}:2181)")
+        require("server.3" not in output, output)
 
 
 @zooid_only

@@ -3,7 +3,6 @@
 use anyhow::Context as _;
 use zooid_client::Tls;
 use zooid_config::Config;
-use zooid_probe::hosts::{host_of, secure_address};
 use zooid_proto::address;
 use zooid_proto::filter::{Filter, FilterError};
 use zooid_proto::internal::is_loopback;
@@ -35,41 +34,39 @@ pub(crate) fn for_all(
     }))
 }
 
-/// For a member with both client ports: returns the TLS port of the members whose `server.N` line names none, and settings that
-/// leave only the connections to `own_host` in plaintext.
+/// For a member that accepts both plaintext and TLS: returns the TLS port of the members whose `server.N` line names none, and
+/// settings that leave only the connections to `own_host` in plaintext. Returns `None` if no connection can or need use TLS.
 ///
-/// There is no fallback to plaintext: whoever can make a TLS connection fail would receive the administrator's secret.
+/// There is no fallback to plaintext, even if the member's stores cannot serve a client: the network would see the administrator's secret.
 pub(super) fn for_other_hosts(
     config: &Config,
     own_host: String,
     given: Option<Tls>,
-) -> Option<(u16, Tls)> {
-    let clients = config.clients_tls.as_ref()?;
-    let members = config.membership.as_ref()?.members.values();
-    let others = members.filter(|member| Some(member.id) != config.my_id);
-    let hosts = Vec::from_iter(others.filter_map(|it| Some(&it.addresses.first()?.host)));
-    if hosts.iter().all(|host| is_loopback(host)) || hosts.contains(&&own_host) {
-        return None;
-    }
-    let secure_port = clients.port?;
-    let verified = given.or_else(|| {
-        // The port's stores serve a client only if they accept their own certificate.
-        let context = Context::load(certificates::settings(&clients.tls)).ok()?;
-        context.verify_chain(&context.client_chain(), None).ok()?;
-        // If it does not name this member's listed host, those of the others would fail verification too.
-        let own = config.membership.as_ref()?.members.get(&config.my_id?);
-        let listed = own.and_then(|own| secure_address(own, secure_port));
-        let host = listed.as_deref().map(host_of);
-        if host.is_some_and(|it| !address::is_wildcard(it) && !is_loopback(it)) {
-            context.verify_chain(&context.server_chain(), host).ok()?;
-        }
-        Some(context.into())
-    })?;
+) -> anyhow::Result<Option<(u16, Tls)>> {
+    let members = config.membership.iter().flat_map(|it| it.members.values());
+    let mut others = members.filter(|member| Some(member.id) != config.my_id);
+    let has_other_hosts = others.any(|member| {
+        let host = member.addresses.first().map(|it| &it.host);
+        host.is_some_and(|host| !is_loopback(host) && *host != own_host)
+    });
+    let clients = config.clients_tls.as_ref().filter(|_| has_other_hosts);
+    // With `client.portUnification`, the plaintext port accepts TLS too.
+    let Some((clients, secure_port)) =
+        clients.and_then(|it| Some((it, it.port.or(config.client_port)?)))
+    else {
+        return Ok(None);
+    };
+    let verified = match given {
+        Some(tls) => tls,
+        None => Context::load(certificates::settings(&clients.tls))
+            .context("cannot use the member's stores to reach the other members: pass --tls-ca, and --cert if they need one")?
+            .into(),
+    };
     let tls = Tls::new(move |host| match host == own_host {
         true => Box::new(Plaintext),
         false => verified.filter(&address::join(host, 0)),
     });
-    Some((secure_port, tls))
+    Ok(Some((secure_port, tls)))
 }
 
 struct Plaintext;

@@ -190,7 +190,8 @@ impl Attempts {
             Goal::VerifySupport if self.have_all_support(server).await => return Outcome::Done,
             Goal::VerifySupport => None,
             Goal::Disable => {
-                let accepts_public = |it: &Answer| matches!(it, Answer::Unsupported) || it.is(|it| it.is_off);
+                let accepts_public =
+                    |it: &Answer| matches!(it, Answer::Unsupported) || it.is(|it| it.is_off);
                 let answers = ask_others(server).await;
                 answers
                     .iter()
@@ -229,10 +230,7 @@ impl Attempts {
     /// sessions, but it also changes the [`Inputs`].
     async fn have_all_reconnected(&mut self, server: &Server) -> bool {
         let answers = ask_others(server).await;
-        if !answers
-            .iter()
-            .all(|it| it.is(|it| !it.issues_only_public))
-        {
+        if !answers.iter().all(|it| it.is(|it| !it.issues_only_public)) {
             self.all_secret_since = None;
             return false;
         }
