@@ -43,7 +43,7 @@ def assemble(src: Path) -> int:
     """Fills `src` with the pages, the files that they link to, and SUMMARY.md. Returns the number of pages."""
     entries = INDEX_ENTRY.findall((REPO / INDEX).read_text())
     indexed = {HOME, INDEX, *(resolve(INDEX, link) for _, _, link in entries if link)}
-    unlisted = sorted(str(page) for page in {p.relative_to(REPO) for p in REPO.glob("docs/*/*.md")} - indexed)
+    unlisted = sorted(str(page) for page in {p.relative_to(REPO) for p in REPO.glob("docs/**/*.md")} - indexed)
     require(not unlisted, f"not listed in {INDEX}: {', '.join(unlisted)}")
 
     summary = ["# Summary", "", f"[Overview]({HOME})", f"[Contents]({INDEX})"]
@@ -55,8 +55,6 @@ def assemble(src: Path) -> int:
 
     # mdBook renders only the pages in its summary, so linked pages outside docs/ need an entry too.
     files = reachable_files(indexed)
-    stubs = sorted(str(path) for path in files if path.parent == INDEX.parent and path != INDEX)
-    require(not stubs, f"a page links to the old location of: {', '.join(stubs)}")
     summary += ["", "# Appendix", ""]
     summary += [f"- [{path}]({path})" for path in sorted(files - indexed) if path.suffix == ".md"]
 

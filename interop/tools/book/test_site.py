@@ -9,7 +9,7 @@ import pytest
 from harness import server
 from harness.expect import DEADLINE_S, Failure, note, require
 
-from . import links, redirects, reference, sources
+from . import links, reference, sources
 
 OUT = Path(server.INTEROP_OUT).resolve() / "book"
 SITE = OUT / "html"
@@ -23,7 +23,7 @@ def pages() -> int:
         shutil.rmtree(stale, ignore_errors=True)
     pages = sources.assemble(OUT / "src")
     (OUT / "src" / reference.PAGE.relative_to(server.REPO)).write_text(reference.site_page(ZOOID))
-    (OUT / "book.toml").write_text(Path(__file__).with_name("book.toml").read_text() + redirects.config())
+    shutil.copyfile(Path(__file__).with_name("book.toml"), OUT / "book.toml")
     done = subprocess.run([OUT / "conda/bin/mdbook", "build", OUT], capture_output=True, text=True, timeout=DEADLINE_S)
     require(done.returncode == 0, f"mdbook failed: {done.stderr}")
     for line in done.stderr.splitlines():
@@ -41,20 +41,14 @@ def test_links(pages: int) -> None:
 
 
 def is_on_site(link: str) -> bool:
-    path, _, anchor = redirects.site_url(link).partition("#")
+    path, _, anchor = link.replace(".md", ".html").partition("#")
     return (SITE / path).is_file() and (not anchor or anchor in links.Page(SITE / path).anchors)
 
 
 def test_released_links_still_work(pages: int) -> None:
     released = re.findall(r"^docs/.*", Path(__file__).with_name("released-links.txt").read_text(), re.M)
     require(released, "released-links.txt lists no link")
-    moved = redirects.targets()
-    for link in released:
-        target = f"docs/{moved[link]}" if link in moved else link
-        require(is_on_site(target), f"{link}: {target} is not on the site; add or correct its stub in docs/")
-        if link in moved:
-            redirect = (SITE / redirects.site_url(link).partition("#")[0]).read_text()
-            require(f'"{redirects.site_url(moved[link])}"' in redirect, f"the site does not redirect {link}")
+    assert [link for link in released if not is_on_site(link)] == []
 
 
 def test_printed_links_work(pages: int) -> None:
