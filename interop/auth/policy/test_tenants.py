@@ -294,7 +294,7 @@ def test_passwords_are_secret_only_between_a_migration_and_a_prepared_rollback(f
         # The Java member is remembered while it is down, also by a new leader.
         other.stop()
         ensemble.wait_ready()
-        subprocess.run([ZOOID, "transfer-leader", "-c", ensemble.leader().config], timeout=DEADLINE_S, check=True)
+        subprocess.run([ZOOID, "transfer-leader", "-c", ensemble.leader.config], timeout=DEADLINE_S, check=True)
         ensemble.wait_ready()
         assert not is_secret(leader.client())
         switch("z")

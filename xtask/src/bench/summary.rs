@@ -38,18 +38,12 @@ fn fill(readme: &str, page: &str) -> Result<String> {
 
 /// The README's label of each figure, and the table, measure and number of servers of its row.
 #[rustfmt::skip]
-const FIGURES: [(&str, &str, &str, u8); 11] = [
+const FIGURES: [(&str, &str, &str, u8); 5] = [
     ("typical: sets/s, 32 clients that await each reply", "typical", "1 ms sync, 1 ms RTT: set 32 x 1 (per second)", 3),
     ("typical: a lone set, µs", "typical", "1 ms sync, 1 ms RTT: set 1 x 1, median (µs)", 3),
     ("typical: mixed workload, requests/s", "typical", "1 ms sync, 1 ms RTT: application mix (per second)", 3),
-    ("mixed workload, requests/s", "applications", "application mix (per second)", 1),
-    ("pipelined sets/s over TLS", "tls", "set 32 x 16 (per second)", 1),
-    ("pipelined gets/s over TLS", "tls", "get 32 x 16 (per second)", 1),
-    ("p99.9 of 10,000 gets/s, µs", "rates", "10,000 gets/s, p99.9 (µs)", 1),
     ("memory for a million nodes, MB", "footprint", "memory, a million nodes (MB)", 1),
-    ("startup with a million nodes, ms", "footprint", "startup, a million nodes (ms)", 1),
     ("write pause, leader killed, ms", "failover", "leader killed (ms)", 3),
-    ("write pause, leader frozen, ms", "failover", "leader frozen (ms)", 3),
 ];
 
 fn summary(page: &str) -> Result<String> {
