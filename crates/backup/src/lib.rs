@@ -23,7 +23,6 @@ mod catalog;
 mod checkpoint;
 mod checkpoint_objects;
 mod checkpoint_store;
-mod compat;
 #[allow(missing_docs)]
 mod continuous;
 mod coverage;
@@ -75,8 +74,6 @@ pub use catalog::{
     TimelineEntry,
 };
 pub use checkpoint::{StoredCheckpoint, TOOL_WRITER};
-#[doc(hidden)]
-pub use compat::*;
 pub use error::BackupError;
 pub use history::{BackupLogItem, BackupLogReader, History};
 pub use keys::EncryptionKeys;

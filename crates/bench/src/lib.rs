@@ -14,7 +14,6 @@
 
 pub mod application;
 mod closed_loop;
-mod compat;
 mod connection;
 pub mod echo;
 mod fanout;
@@ -30,8 +29,6 @@ mod sessions;
 mod watches;
 
 use anyhow::{Context, bail};
-#[doc(hidden)]
-pub use compat::*;
 use connection::{Connection, SessionConnector};
 pub use outcome::BenchResult;
 pub use plan::{BenchConfig, Operation};

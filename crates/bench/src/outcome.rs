@@ -1,7 +1,5 @@
 //! Collects the results of a run.
 
-#[doc(hidden)]
-pub use crate::compat::outcome::*;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::sync::Mutex;

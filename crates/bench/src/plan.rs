@@ -1,7 +1,5 @@
 //! Describes the workload and the tree layout of a run.
 
-#[doc(hidden)]
-pub use crate::compat::plan::*;
 use anyhow::bail;
 use std::time::Duration;
 use zooid_client::Security;

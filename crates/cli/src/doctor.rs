@@ -8,7 +8,6 @@ use anyhow::Context as _;
 use clap::Args;
 use flate2::{Compression, write::GzEncoder};
 use zooid_config::{ConfigSources, examine, properties};
-use zooid_health::internal::EnsembleView;
 use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, Finding, Level, Status, Survey, redact_config,
     redact_metrics,
@@ -86,14 +85,14 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
         plaintext,
     };
     let open = Vec::from_iter(open.map(|finding| ("exposure", finding)));
-    let diagnosis = survey.diagnose_with(&verdict, &inputs, &[&further[..], &open].concat());
+    let diagnosis = survey.diagnose(&verdict, &inputs, &[&further[..], &open].concat());
     match args.json {
         true => print_json(&diagnosis)?,
         false => print(&text(&diagnosis))?,
     }
     if let Some(path) = &args.bundle {
         // A bundle omits the paths of open subtrees.
-        let diagnosis = survey.diagnose_with(&verdict, &inputs, &further);
+        let diagnosis = survey.diagnose(&verdict, &inputs, &further);
         let status = Status::of(&survey, &verdict);
         write_bundle(path, &bundle_files(&survey, &status, &diagnosis, config)?)
             .with_context(|| format!("cannot write {}", path.display()))?;

@@ -51,7 +51,7 @@ pub(crate) fn load(sources: ConfigSources) -> Result<LoadedConfig, ConfigError> 
 
 /// Points the Kerberos library to its configuration file. This works only before the process starts threads.
 pub(crate) fn use_kerberos_config(config: &Config) -> Option<Warning> {
-    let error = zooid_server::use_kerberos_config(config.sasl.kerberos_config.as_ref()?).err()?;
+    let error = zooid_runtime::use_kerberos_config(config.sasl.kerberos_config.as_ref()?).err()?;
     Some(Warning {
         level: WarningSeverity::Warning,
         origin: None,

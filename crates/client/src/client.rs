@@ -113,6 +113,10 @@ impl CallReply {
     }
 }
 
+// A panic in a caller leaves no state half changed, so a client may cross `catch_unwind`.
+impl std::panic::UnwindSafe for Client {}
+impl std::panic::RefUnwindSafe for Client {}
+
 impl Client {
     /// Opens a session with one of the servers in `host:port,host:port/chroot`.
     ///

@@ -49,7 +49,6 @@
 mod address;
 mod chroot;
 mod client;
-mod compat;
 mod driver;
 mod error;
 mod identify;
@@ -72,8 +71,6 @@ mod watches;
 
 pub use address::{DEFAULT_PORT, servers};
 pub use client::{Child, ChildPages, Client};
-#[doc(hidden)]
-pub use compat::*;
 pub use error::{Error, FailedAttempt, NoReplyReason};
 pub use login::{Login, SaslExchange, SaslStepResult};
 pub use multi::{Op, OpResult, ReadOp, ReadResult};
@@ -94,3 +91,6 @@ pub use zooid_sasl::PasswordMechanism;
 pub use zooid_sasl::jaas::Krb5LoginOptions;
 #[cfg(feature = "tls")]
 pub use zooid_tls as tls;
+// Released user docs show this name.
+#[doc(hidden)]
+pub use self::Dialer as Dial;

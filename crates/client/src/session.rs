@@ -23,8 +23,6 @@ use zooid_proto::internal::connect_reason::{HTTP_PORT, NO_ANSWER, SASL_TIMEOUT};
 use zooid_proto::ops::Request;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 
-#[doc(hidden)]
-pub use crate::compat::session::*;
 use crate::error::NoReplyReason;
 use crate::types::{EventKind, SessionCredentials, SessionState, WatchKind, WatchedEvent};
 use crate::watches::{WatchTableKind, WatcherId, Watches};

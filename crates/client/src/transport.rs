@@ -13,10 +13,10 @@ use tokio::net::TcpStream;
 /// A custom transport that replaces TCP, such as a tunnel or an in-memory stream in a test.
 ///
 /// ```
-/// use zooid_client::Dial;
+/// use zooid_client::Dialer;
 ///
 /// // To the server's end of `duplex` a test would connect what it has for a server.
-/// let dial = Dial::new(|server: &str| {
+/// let dial = Dialer::new(|server: &str| {
 ///     let server = server.to_owned();
 ///     async move {
 ///         let (here, _there) = tokio::io::duplex(64 << 10);
@@ -52,7 +52,7 @@ impl Dialer {
 
 impl fmt::Debug for Dialer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Dial")
+        f.write_str("Dialer")
     }
 }
 

@@ -19,7 +19,6 @@
 
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
-mod compat;
 pub mod container;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
@@ -35,8 +34,6 @@ mod reports;
 mod sections;
 mod syntax;
 
-#[doc(hidden)]
-pub use compat::*;
 pub use keys::lookup::{is_key, nearest};
 pub use keys::registry::{
     SettingScope, SupportLevel, UnimplementedFeature, UnsupportedKeyPolicy, ValueType,

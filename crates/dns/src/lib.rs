@@ -15,7 +15,6 @@
 //! - `answer`: query decoding and response encoding
 
 mod answer;
-mod compat;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;
@@ -26,8 +25,6 @@ mod services;
 mod zone;
 
 pub use answer::MAX_UDP_BYTES;
-#[doc(hidden)]
-pub use compat::*;
 pub use hickory_proto::rr::Name;
 pub use load_balancing::Strategy;
 pub use names::{domain, label};

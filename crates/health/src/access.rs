@@ -304,7 +304,7 @@ mod tests {
     use crate::survey::observations_mut;
 
     fn survey(versions: [i64; 3]) -> Survey {
-        let mut survey = Survey::new(crate::testing::ensemble());
+        let mut survey = crate::testing::ensemble();
         for (member, version) in observations_mut(&mut survey).iter_mut().zip(versions) {
             let own = member.own.get_or_insert_default();
             own.access.get_or_insert_default().version = version;

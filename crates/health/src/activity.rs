@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use zooid_proto::address;
 
-use crate::ensemble::{EnsembleView, MemberSample};
+use crate::ensemble::MemberSample;
 use crate::report::ServerReport;
 use crate::survey::Survey;
 
@@ -309,11 +309,10 @@ fn clients(survey: &Survey, pairs: &[ReportPair<'_>], seconds: f64) -> Vec<Clien
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::EnsembleSample;
     use crate::testing::{change, ensemble, set_metric, stop};
 
-    fn activity(before: EnsembleSample, now: EnsembleSample) -> Activity {
-        Activity::between(&before, &now, 2.0)
+    fn activity(before: Survey, now: Survey) -> Activity {
+        between(&before, &now, 2.0)
     }
 
     #[test]

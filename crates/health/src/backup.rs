@@ -6,7 +6,6 @@ use serde::Serialize;
 use zooid_proto::zxid::counter;
 
 use crate::agreement::{differences, join};
-use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::metrics::format_age;
 use crate::self_report::BackupReport;
@@ -304,23 +303,19 @@ mod tests {
     #[test]
     fn the_most_recent_report_counts() {
         let mut sample = ensemble();
-        assert_eq!(BackupHealth::of(&sample), None);
+        assert_eq!(backup_health(&sample).map(|it| it.health), None);
         set_metric(&mut sample, 1, "backup_restorable_age_seconds", "9000.5");
         set_metric(&mut sample, 1, "backup_writes", "0.0");
-        let old = BackupHealth::of(&sample).unwrap();
+        let old = backup_health(&sample).map(|it| it.health).unwrap();
         assert_eq!(
             old.to_string(),
             "Last backup: 2 h ago, no member is writing it"
         );
-        let findings = |sample: &crate::EnsembleSample| {
-            backup_health(&Survey::new(sample.clone()))
-                .unwrap()
-                .findings()
-        };
+        let findings = |sample: &Survey| backup_health(&sample).unwrap().findings();
         assert!(findings(&sample)[0].text.contains("2 h"));
         set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3.2");
         set_metric(&mut sample, 2, "backup_writes", "1.0");
-        let backup = BackupHealth::of(&sample).unwrap();
+        let backup = backup_health(&sample).map(|it| it.health).unwrap();
         assert_eq!(
             backup.to_string(),
             "Last backup: 3 s ago, written by server.2 (host2:2181)"
@@ -328,7 +323,7 @@ mod tests {
         assert!(findings(&sample).is_empty());
 
         // A member that reads the archive finds nothing, so the 3 s are the writer's uptime.
-        let mut survey = Survey::new(sample);
+        let mut survey = sample;
         let backup = Some(BackupReport {
             age_seconds: 1_800_000_000,
             unknown_seconds: Some(3),
@@ -350,7 +345,7 @@ mod tests {
             change(&mut sample, 2, |it| {
                 it.kind = ServerImplementation::Zooid(version.to_owned())
             });
-            let status = backup_health(&Survey::new(sample)).unwrap();
+            let status = backup_health(&sample).unwrap();
             assert_eq!(status.writer_with_unknown_keys().is_some(), is_unknown);
         }
     }
@@ -364,7 +359,7 @@ mod tests {
             let writes = if is_released_writer { "1" } else { "0" };
             set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3");
             set_metric(&mut sample, 2, "backup_writes", writes);
-            let mut survey = Survey::new(sample);
+            let mut survey = sample;
             let upgraded = &mut crate::survey::observations_mut(&mut survey)[2];
             upgraded.own.get_or_insert_default().backup = Some(BackupReport {
                 writes: !is_released_writer,

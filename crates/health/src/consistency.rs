@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use zooid_model::api::integrity::Integrity;
 use zooid_proto::zxid::counter;
 
-use crate::ensemble::{EnsembleView, MemberSample};
+use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level};
 use crate::quorum::QuorumStatus;
 use crate::report::ServerReport;
@@ -279,7 +279,6 @@ fn digest_coverage(survey: &Survey, last_equal: Option<i64>) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check_consistency;
     use crate::finding::worst;
     use crate::testing::{at, change, ensemble, one_blocker, set_metric, stop};
     use crate::{DigestMismatchBaseline, FourLetterReply, Metrics};
@@ -288,14 +287,14 @@ mod tests {
 
     #[test]
     fn a_consistent_ensemble_passes() {
-        let found = check_consistency(&ensemble(), MIN_ZXID);
+        let found = rolling_checks(&ensemble(), MIN_ZXID);
         assert_eq!(worst(&found), Level::Ok, "{found:?}");
         assert!(at(&found, Level::Ok).iter().any(|one| one.contains("0x80")));
     }
 
     #[test]
     fn a_rolling_operation_waits_for_the_faults_that_status_reports() {
-        let mut survey = Survey::new(ensemble());
+        let mut survey = ensemble();
         let report = survey.members[0].own.get_or_insert_default();
         report.has_rejected_certificate = true;
         for findings in [survey.evaluate().findings, rolling_checks(&survey, None)] {
@@ -307,36 +306,33 @@ mod tests {
     fn each_fault_is_one_blocker() {
         let mut sample = ensemble();
         stop(&mut sample, 2);
-        one_blocker(
-            &check_consistency(&sample, MIN_ZXID),
-            &["server.2", "refused"],
-        );
+        one_blocker(&rolling_checks(&sample, MIN_ZXID), &["server.2", "refused"]);
 
         let mut sample = ensemble();
         set_metric(&mut sample, 3, "synced_followers", "1.0");
         one_blocker(
-            &check_consistency(&sample, MIN_ZXID),
+            &rolling_checks(&sample, MIN_ZXID),
             &["server.3", "1 of 2 followers"],
         );
 
         let mut sample = ensemble();
         set_metric(&mut sample, 3, "synced_observers", "0");
-        one_blocker(&check_consistency(&sample, MIN_ZXID), &["0 of 1 observers"]);
+        one_blocker(&rolling_checks(&sample, MIN_ZXID), &["0 of 1 observers"]);
 
         let mut sample = ensemble();
         change(&mut sample, 1, |report| report.zxid -= 1);
         one_blocker(
-            &check_consistency(&sample, MIN_ZXID),
+            &rolling_checks(&sample, MIN_ZXID),
             &["server.1", "0x100000006"],
         );
-        assert_eq!(worst(&check_consistency(&sample, None)), Level::Ok);
+        assert_eq!(worst(&rolling_checks(&sample, None)), Level::Ok);
 
         let mut sample = ensemble();
         change(&mut sample, 1, |report| {
             report.mode = "read-only".to_owned()
         });
         one_blocker(
-            &check_consistency(&sample, MIN_ZXID),
+            &rolling_checks(&sample, MIN_ZXID),
             &["server.1", "read-only"],
         );
     }
@@ -346,17 +342,17 @@ mod tests {
         let mut sample = ensemble();
         set_metric(&mut sample, 3, "synced_observers", "0");
         set_metric(&mut sample, 2, "synced_observers", "1");
-        assert_eq!(worst(&check_consistency(&sample, MIN_ZXID)), Level::Ok);
+        assert_eq!(worst(&rolling_checks(&sample, MIN_ZXID)), Level::Ok);
         let mut sample = ensemble();
         set_metric(&mut sample, 3, "synced_observers", "0");
         change(&mut sample, 2, |report| {
             report.metrics = FourLetterReply::NotAllowed
         });
-        assert!(worst(&check_consistency(&sample, MIN_ZXID)) < Level::Blocker);
+        assert!(worst(&rolling_checks(&sample, MIN_ZXID)) < Level::Blocker);
         change(&mut sample, 2, |report| {
             report.metrics = FourLetterReply::Received(Metrics::default());
         });
-        one_blocker(&check_consistency(&sample, MIN_ZXID), &["0 of 1 observers"]);
+        one_blocker(&rolling_checks(&sample, MIN_ZXID), &["0 of 1 observers"]);
     }
 
     #[test]
@@ -365,7 +361,7 @@ mod tests {
         let address = sample.members[0].address.clone();
         sample.shared = vec![(vec![address], vec![1, 2])];
         one_blocker(
-            &check_consistency(&sample, MIN_ZXID),
+            &rolling_checks(&sample, MIN_ZXID),
             &["host1", "server.1 or server.2"],
         );
     }
@@ -374,13 +370,10 @@ mod tests {
     fn exactly_one_member_leads() {
         let mut sample = ensemble();
         change(&mut sample, 3, |report| report.mode = "follower".to_owned());
-        one_blocker(
-            &check_consistency(&sample, MIN_ZXID),
-            &["there is no leader"],
-        );
+        one_blocker(&rolling_checks(&sample, MIN_ZXID), &["there is no leader"]);
         let mut sample = ensemble();
         change(&mut sample, 1, |report| report.mode = "leader".to_owned());
-        one_blocker(&check_consistency(&sample, MIN_ZXID), &["more than one"]);
+        one_blocker(&rolling_checks(&sample, MIN_ZXID), &["more than one"]);
     }
 
     #[test]
@@ -391,7 +384,7 @@ mod tests {
                 report.mismatches = Some(4);
                 report.before = Some(DigestMismatchBaseline { zxid, mismatches });
             });
-            check_consistency(&sample, MIN_ZXID)
+            rolling_checks(&sample, MIN_ZXID)
         };
         let parts = ["server.1", "4 transactions", "DIFFER"];
         one_blocker(&counted(0x1_0000_0004, 1), &parts);
@@ -414,7 +407,7 @@ mod tests {
             report.digests = FourLetterReply::Received([(0x80, 6)].into());
         });
         one_blocker(
-            &check_consistency(&sample, MIN_ZXID),
+            &rolling_checks(&sample, MIN_ZXID),
             &["digest 5", "0x80", "has 6"],
         );
         // Only the newest common digest counts.
@@ -426,7 +419,7 @@ mod tests {
                 digests.insert(0x1_0000_0080, 7);
             });
         }
-        assert_eq!(worst(&check_consistency(&sample, MIN_ZXID)), Level::Ok);
+        assert_eq!(worst(&rolling_checks(&sample, MIN_ZXID)), Level::Ok);
     }
 
     #[test]
@@ -437,12 +430,9 @@ mod tests {
                 report.digests = FourLetterReply::Received([].into());
             });
         }
-        assert_eq!(worst(&check_consistency(&sample, MIN_ZXID)), Level::Ok);
+        assert_eq!(worst(&rolling_checks(&sample, MIN_ZXID)), Level::Ok);
         change(&mut sample, 3, |report| report.zxid = 0x1_0000_0080);
-        assert_eq!(
-            at(&check_consistency(&sample, MIN_ZXID), Level::Risk).len(),
-            1
-        );
+        assert_eq!(at(&rolling_checks(&sample, MIN_ZXID), Level::Risk).len(), 1);
     }
 
     #[test]
@@ -455,7 +445,7 @@ mod tests {
                 report.mismatches = None;
             });
         }
-        let notes = at(&check_consistency(&sample, MIN_ZXID), Level::Note);
+        let notes = at(&rolling_checks(&sample, MIN_ZXID), Level::Note);
         assert!(
             notes
                 .iter()

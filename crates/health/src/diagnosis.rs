@@ -6,7 +6,6 @@ use zooid_proto::zxid::counter;
 
 use crate::access::protects_root;
 use crate::backup::backup_health;
-use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level, merge, worst};
 use crate::quorum::Presence;
 use crate::report::ServerReport;
@@ -115,7 +114,7 @@ pub struct Diagnosis {
 impl Survey {
     /// Runs all checks, and adds the `further` findings to the checks that they name. `verdict` must be the evaluation
     /// of this survey.
-    pub fn diagnose_with(
+    pub fn diagnose(
         &self,
         verdict: &Verdict,
         setup: &DiagnosisInputs,
@@ -476,16 +475,15 @@ fn data(survey: &Survey) -> Check {
 mod tests {
     use super::*;
     use crate::testing::{change, ensemble, set_metric, stop};
-    use crate::{EnsembleSample, diagnose};
-    use crate::{FourLetterReply, Metrics, evaluate, parse_conf};
+    use crate::{FourLetterReply, Metrics, parse_conf};
 
     fn names(diagnosis: &Diagnosis, outcome: CheckOutcome) -> Vec<&'static str> {
         let matching = diagnosis.checks.iter().filter(|one| one.outcome == outcome);
         matching.map(|one| one.name).collect()
     }
 
-    fn run(sample: &EnsembleSample, setup: &DiagnosisInputs) -> Diagnosis {
-        diagnose(sample, &evaluate(sample), setup)
+    fn run(sample: &Survey, setup: &DiagnosisInputs) -> Diagnosis {
+        sample.diagnose(&sample.evaluate(), setup, &[])
     }
 
     #[test]
@@ -558,7 +556,7 @@ mod tests {
             set_metric(&mut sample, 3, metric, "1");
             let diagnosis = run(&sample, &DiagnosisInputs::default());
             assert_eq!(names(&diagnosis, CheckOutcome::Warning), [topic]);
-            let verdict = evaluate(&sample);
+            let verdict = sample.evaluate();
             assert!(verdict.state == HealthState::Degraded && verdict.survives_one_loss);
         }
     }

@@ -4,7 +4,6 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::ensemble::EnsembleView;
 use crate::metrics::format_age;
 use crate::report::ServerReport;
 use crate::survey::Survey;
@@ -78,12 +77,12 @@ mod tests {
         change(&mut sample, 1, |one| {
             one.health_metrics = Metrics::parse(text)
         });
-        assert_eq!(LastElection::of(&sample), None);
+        assert_eq!(last_election(&sample), None);
         change(&mut sample, 3, |one| {
             one.health_metrics = Metrics::parse(text)
         });
         assert_eq!(
-            LastElection::of(&sample).unwrap().to_string(),
+            last_election(&sample).unwrap().to_string(),
             "Last election: 5 min ago, took 612 ms, cause: leader unresponsive"
         );
     }

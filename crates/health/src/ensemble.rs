@@ -8,6 +8,7 @@ use zooid_proto::members::{Member, Membership, Role};
 use zooid_proto::zxid::{counter, epoch};
 
 use crate::report::{ProbeFailure, ServerReport};
+use crate::survey::Survey;
 
 /// The size metrics of an ensemble: a description and the name in `mntr`.
 pub const SIZES: [(&str, &str); 6] = [
@@ -109,44 +110,51 @@ pub(crate) fn member_name(id: Option<i64>, address: Option<&str>) -> String {
     }
 }
 
-/// Read access to the members of a [`Survey`](crate::Survey).
-pub trait EnsembleView {
+impl Survey {
     /// Returns the members whose client address is known, ordered by server ID and then by address.
-    fn members(&self) -> impl Iterator<Item = &MemberSample>;
+    pub fn members(&self) -> impl Iterator<Item = &MemberSample> {
+        self.members.iter().map(|one| &one.sample)
+    }
 
     /// Returns the IDs of the members whose client address is unknown.
-    fn unknown(&self) -> &[i64];
+    pub fn unknown(&self) -> &[i64] {
+        &self.unknown
+    }
 
     /// Returns the addresses that do not map to one member each, with the server IDs that responded there.
-    fn shared(&self) -> &[(Vec<String>, Vec<i64>)];
+    pub fn shared(&self) -> &[(Vec<String>, Vec<i64>)] {
+        &self.shared
+    }
 
     /// Returns the membership, or `None` for a standalone server or if no member provided it.
-    fn membership(&self) -> Option<&Membership>;
+    pub fn membership(&self) -> Option<&Membership> {
+        self.membership.as_ref()
+    }
 
     /// Returns the members that have a report.
-    fn serving(&self) -> impl Iterator<Item = (&MemberSample, &ServerReport)> {
+    pub fn serving(&self) -> impl Iterator<Item = (&MemberSample, &ServerReport)> {
         let members = self.members();
         members.filter_map(|member| Some((member, member.report.as_ref().ok()?)))
     }
 
     /// Returns the leader, if exactly one member reports that role.
-    fn leader(&self) -> Option<(&MemberSample, &ServerReport)> {
+    pub fn leader(&self) -> Option<(&MemberSample, &ServerReport)> {
         let mut leaders = self.serving().filter(|(_, report)| report.is_leader());
         leaders.next().filter(|_| leaders.next().is_none())
     }
 
     /// Whether the sample is of a single standalone server.
-    fn is_standalone(&self) -> bool {
+    pub fn is_standalone(&self) -> bool {
         self.members().count() == 1 && self.serving().any(|(_, one)| one.mode == "standalone")
     }
 
     /// Returns a member's entry in the membership.
-    fn config_of(&self, member: &MemberSample) -> Option<&Member> {
+    pub fn config_of(&self, member: &MemberSample) -> Option<&Member> {
         self.membership()?.members.get(&member.id?)
     }
 
     /// Whether a member has no vote.
-    fn is_observer(&self, member: &MemberSample) -> bool {
+    pub fn is_observer(&self, member: &MemberSample) -> bool {
         match self.config_of(member) {
             Some(config) => config.role == Role::Observer,
             None => (member.report.as_ref()).is_ok_and(|report| report.mode == "observer"),
@@ -154,7 +162,7 @@ pub trait EnsembleView {
     }
 
     /// Whether the voters form a quorum without `stopped`, provided that all the others are up.
-    fn has_quorum_without(&self, stopped: &[&MemberSample]) -> bool {
+    pub fn has_quorum_without(&self, stopped: &[&MemberSample]) -> bool {
         let (membership, ids) = self.voting_view();
         let mut remaining: BTreeSet<i64> = membership.members.keys().copied().collect();
         for (member, id) in self.members().zip(ids) {
@@ -169,7 +177,7 @@ pub trait EnsembleView {
     /// Returns the membership to compute quorums in, and the ID that each of `members` has there.
     ///
     /// If the membership is unknown, the observed members stand in for it with equal weights.
-    fn voting_view(&self) -> (Membership, Vec<Option<i64>>) {
+    pub fn voting_view(&self) -> (Membership, Vec<Option<i64>>) {
         if let Some(membership) = self.membership() {
             let ids = self.members().map(|member| member.id);
             return (membership.clone(), ids.collect());
@@ -196,7 +204,7 @@ pub trait EnsembleView {
     }
 
     /// Returns the replication lag of a member. Without a report from the leader, the highest zxid stands in.
-    fn lag_of(&self, report: &ServerReport) -> Option<i64> {
+    pub fn lag_of(&self, report: &ServerReport) -> Option<i64> {
         let newest = || self.serving().map(|(_, one)| one.zxid).max();
         let leader = self.leader().map(|(_, leader)| leader.zxid);
         lag(report, leader.or_else(newest)?)
@@ -205,7 +213,7 @@ pub trait EnsembleView {
     /// Returns one of the [`SIZES`] for the whole ensemble.
     ///
     /// Watches and local sessions belong to one member, so their total needs a value from every serving member.
-    fn size(&self, name: &str) -> Option<i64> {
+    pub fn size(&self, name: &str) -> Option<i64> {
         let values = self.serving().map(|(_, report)| report.metric(name));
         match name {
             "watch_count" | "local_sessions" => values.reduce(|a, b| Some(a? + b?))?,
@@ -214,7 +222,7 @@ pub trait EnsembleView {
     }
 
     /// Describes the known sizes in one line.
-    fn describe_size(&self) -> String {
+    pub fn describe_size(&self) -> String {
         let known = SIZES
             .iter()
             .filter_map(|(title, name)| Some(format!("{} {title}", self.size(name)?)));

@@ -363,10 +363,8 @@ fn times(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{at, change, ensemble, one_blocker, set_metric, stop};
-    use crate::{
-        CheckOutcome, DiagnosisInputs, EnsembleSample, HealthState, Presence, ProbeFailure,
-    };
+    use crate::testing::{fail, at, change, ensemble, one_blocker, set_metric, stop};
+    use crate::{CheckOutcome, DiagnosisInputs, HealthState, Presence, ProbeFailure};
 
     const PEER_1_FOREIGN: &str = r#"peer_data_state{member="1",state="foreign"}"#;
     const PEER_2_FOREIGN: &str = r#"peer_data_state{member="2",state="foreign"}"#;
@@ -380,20 +378,20 @@ mod tests {
         )
     }
 
-    fn report(sample: &mut EnsembleSample, id: i64, state: &str, series: &[&str]) {
+    fn report(sample: &mut Survey, id: i64, state: &str, series: &[&str]) {
         let metrics = Metrics::parse(&response(state, series));
         change(sample, id, |report| report.health_metrics = metrics);
     }
 
     /// Surveys `sample` while server 1 runs without serving.
-    fn with_idle(mut sample: EnsembleSample, state: &str, series: &[&str]) -> Survey {
-        sample.members[0].report = Err(ProbeFailure::NotServing);
-        let mut survey = Survey::new(sample);
+    fn with_idle(mut sample: Survey, state: &str, series: &[&str]) -> Survey {
+        fail(&mut sample, 1, ProbeFailure::NotServing);
+        let mut survey = sample;
         survey.add_idle_response("host1:2181", &response(state, series));
         survey
     }
 
-    fn without_quorum() -> EnsembleSample {
+    fn without_quorum() -> Survey {
         let mut sample = ensemble();
         (2..=4).for_each(|id| stop(&mut sample, id));
         sample
@@ -414,7 +412,7 @@ mod tests {
         );
         assert_eq!(may_stop(&survey), [true, false, false, true]);
         let checks = survey
-            .diagnose(&verdict, &DiagnosisInputs::default())
+            .diagnose(&verdict, &DiagnosisInputs::default(), &[])
             .checks;
         let data = checks.iter().find(|one| one.name == "data").unwrap();
         assert_eq!(
@@ -443,7 +441,7 @@ mod tests {
         let mut disputed = ensemble();
         report(&mut disputed, 1, "disputed", &[]);
         let idle = |state| with_idle(ensemble(), state, &[]);
-        for survey in [idle("foreign"), idle("recovering"), Survey::new(disputed)] {
+        for survey in [idle("foreign"), idle("recovering"), disputed] {
             let mut found = crate::consistency::rolling_checks(&survey, None);
             one_blocker(&found, &["server.1"]);
             found.retain(|one| one.level.is_warning());
@@ -484,7 +482,7 @@ mod tests {
         sample.unknown = vec![1];
         set_metric(&mut sample, 3, "synced_followers", "1");
         report(&mut sample, 2, "intact", &[PEER_1_FOREIGN]);
-        let verdict = Survey::new(sample).evaluate();
+        let verdict = sample.evaluate();
         one_blocker(&verdict.findings, &["server.1: is foreign"]);
         assert_eq!(verdict.members[3].presence, Presence::Down);
     }
@@ -504,7 +502,7 @@ mod tests {
         for state in ["disputed", "recovering", "from-a-later-release"] {
             let mut sample = ensemble();
             report(&mut sample, 1, state, &[]);
-            let survey = Survey::new(sample);
+            let survey = sample;
             assert_eq!(survey.evaluate().state, HealthState::Degraded);
             assert_eq!(may_stop(&survey), [true, false, false, true]);
             assert!(survey.unreliable_peers(3).contains_key(&1));
@@ -516,7 +514,7 @@ mod tests {
         let mut sample = ensemble();
         let lost = r#"writes_possibly_lost{after_zxid="0xd27309800000001"}"#;
         report(&mut sample, 3, "intact", &[lost]);
-        let survey = Survey::new(sample);
+        let survey = sample;
         assert!(at(&survey.evaluate().findings, Level::Risk)[0].contains("0xd27309800000001"));
         assert_eq!(may_stop(&survey), [true; 4]);
     }
@@ -525,7 +523,7 @@ mod tests {
     fn files_that_await_their_repair_are_a_warning() {
         let mut sample = ensemble();
         report(&mut sample, 1, "intact", &["scrub_repair_pending"]);
-        assert_eq!(Survey::new(sample).evaluate().state, HealthState::Degraded);
+        assert_eq!(sample.evaluate().state, HealthState::Degraded);
     }
 
     #[test]
@@ -537,11 +535,11 @@ mod tests {
         // An outdated view of server 1, and one of a server that is no member.
         let removed = r#"peer_data_state{member="9",state="foreign"}"#;
         report(&mut sample, 2, "intact", &[PEER_1_FOREIGN, removed]);
-        assert_eq!(Survey::new(sample.clone()).evaluate().findings, []);
+        assert_eq!(sample.clone().evaluate().findings, []);
 
         let damaged = r#"preserved_data_bytes{copy="zooid-replaced.2",reason="damaged"}"#;
         report(&mut sample, 3, "intact", &["scrub_repairs_total", damaged]);
-        let verdict = Survey::new(sample).evaluate();
+        let verdict = sample.evaluate();
         assert_eq!(
             (verdict.state, verdict.notes().count()),
             (HealthState::Healthy, 2)

@@ -13,7 +13,6 @@ pub use crate::access::{REFUSES_CLIENTS, srvr_refuses_clients};
 pub use crate::backup::{BackupStatus, backup_health};
 pub use crate::consistency::rolling_checks;
 pub use crate::elections::last_election;
-pub use crate::ensemble::EnsembleView;
 pub use crate::finding::merge;
 pub use crate::impairments::impaired_voters;
 pub use crate::integrity::{explain_data_fault, unexplained_failure};

@@ -4,13 +4,10 @@
 //! `top`, `doctor`, `/stopz` and `GET /v1/members` differ only in how they collect the reports.
 
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-#![cfg_attr(test, allow(clippy::disallowed_types, clippy::disallowed_methods))]
-
 mod access;
 pub mod activity;
 mod agreement;
 mod backup;
-mod compat;
 mod consistency;
 mod diagnosis;
 mod elections;
@@ -49,10 +46,6 @@ mod witnesses;
 
 pub use agreement::current_memberships;
 pub use backup::BackupHealth;
-#[allow(clippy::disallowed_types)]
-pub use compat::{
-    EnsembleSample, check_consistency, diagnose, evaluate, srvr_data_state, whitelist_findings,
-};
 pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs};
 pub use elections::{LastElection, Leadership};
 pub use ensemble::{MemberSample, MemberSummary, SIZES, colocated_client_port, lag};

@@ -1,6 +1,5 @@
 //! Reports the rules of `zooid limit`, and limits that have no effect.
 
-use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::survey::Survey;
 

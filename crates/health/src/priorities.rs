@@ -5,7 +5,6 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::ensemble::EnsembleView;
 use crate::survey::Survey;
 
 /// The priorities of the serving voters.
@@ -78,7 +77,7 @@ mod tests {
                 one.health_metrics = Metrics::parse(text)
             });
         }
-        leader_priorities(&Survey::new(sample)).map(|it| it.to_string())
+        leader_priorities(&sample).map(|it| it.to_string())
     }
 
     #[test]

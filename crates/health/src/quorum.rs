@@ -6,7 +6,6 @@ use zooid_model::api::integrity::{Integrity, MemberDataState};
 pub use zooid_model::api::members::Presence;
 use zooid_proto::members::{Membership, Role};
 
-use crate::ensemble::EnsembleView;
 use crate::observation::Observation;
 use crate::report::ProbeFailure;
 use crate::survey::Survey;

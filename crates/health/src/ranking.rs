@@ -7,7 +7,6 @@ use serde::Serialize;
 use zooid_model::api::members::{Traffic, TrafficRate};
 
 use crate::activity;
-use crate::ensemble::EnsembleView;
 use crate::survey::Survey;
 
 /// The number of entries of each kind in [`Traffic`].
@@ -178,7 +177,7 @@ mod tests {
                 set_metric(&mut sample, id, &name, value);
             }
         }
-        let loads = Rankings::of(&sample).subtree_loads;
+        let loads = rankings(&sample).subtree_loads;
         let rows = loads
             .iter()
             .map(|it| (&*it.name, it.cost_per_second, it.growth_bytes_per_second));

@@ -1,6 +1,5 @@
 //! Checks the resources of one server.
 
-use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::report::ServerReport;
 use crate::survey::Survey;

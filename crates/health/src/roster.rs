@@ -3,7 +3,7 @@
 use zooid_model::api::members::ServerView;
 
 use crate::agreement::{join, voters};
-use crate::ensemble::{EnsembleView, MemberSample};
+use crate::ensemble::MemberSample;
 use crate::impairments::STALLED;
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::ProbeFailure;
@@ -156,15 +156,14 @@ mod tests {
 
     use super::*;
     use crate::successors::{DISAGREEMENT, DISTRUST, UNCONFIRMED};
-    use crate::{EnsembleSample, HealthState, SelfReport, current_memberships, parse_srvr};
+    use crate::{HealthState, SelfReport, current_memberships, parse_srvr};
 
     const THREE: &[i64] = &[1, 2, 3];
     const FIVE: &[i64] = &[1, 2, 3, 4, 5];
 
     /// Surveys the running servers, each with its own voters. Server 3 leads, and the others' addresses are unknown.
     fn survey(running: &[(i64, &[i64])], edit: impl Fn(i64, &mut SelfReport)) -> Survey {
-        let (mut sample, mut responses, mut views) =
-            (EnsembleSample::default(), Vec::new(), Vec::new());
+        let (mut sample, mut responses, mut views) = (Survey::default(), Vec::new(), Vec::new());
         for &(id, voters) in running {
             let lines =
                 String::from_iter(voters.iter().map(|id| format!("server.{id}=zk{id}:1:2\n")));
@@ -186,7 +185,7 @@ mod tests {
                 address,
                 id: Some(id),
                 report,
-            });
+            }.into());
             views.extend(own.membership());
         }
         let membership = current_memberships(views.iter().map(|view| (true, view)))[0];
@@ -195,7 +194,7 @@ mod tests {
             .unknown
             .retain(|id| running.iter().all(|one| one.0 != *id));
         sample.membership = Some(membership.clone());
-        let mut survey = Survey::new(sample);
+        let mut survey = sample;
         for (address, response) in responses {
             survey.add_response(&address, &response);
         }

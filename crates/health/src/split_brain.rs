@@ -10,7 +10,7 @@ use zooid_proto::zxid::counter;
 
 use crate::agreement::voters;
 use crate::elections::Leadership;
-use crate::ensemble::{EnsembleView, MemberSample};
+use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level};
 use crate::report::ServerReport;
 use crate::survey::Survey;
@@ -166,7 +166,7 @@ mod tests {
         let mut sample = ensemble();
         change(&mut sample, 1, |report| report.mode = mode.to_owned());
         let common = sample.membership.clone().unwrap();
-        let mut survey = Survey::new(sample);
+        let mut survey = sample;
         survey.add_membership("host1:2181", Membership::parse(membership, true).unwrap());
         for id in 2..=4 {
             survey.add_membership(&format!("host{id}:2181"), common.clone());
@@ -199,7 +199,7 @@ mod tests {
         for (id, voters) in [(1, "1"), (2, "3"), (3, "3"), (4, "3")] {
             set_metric(&mut sample, id, "quorum_size", voters);
         }
-        let survey = Survey::new(sample);
+        let survey = sample;
         assert_eq!(survey.integrity().groups[1], ["host1:2181"]);
         assert_eq!(Vec::from_iter(survey.unreliable_peers(2).into_keys()), [1]);
     }
@@ -233,7 +233,7 @@ mod tests {
                 stop(&mut sample, id);
             }
         }
-        let mut survey = Survey::new(sample);
+        let mut survey = sample;
         for (ids, voters, version, host) in [
             (old, [1, 2, 3], 0x1_0000_0000, "zk"),
             (new, [1, 3, 4], version, host),
@@ -289,7 +289,7 @@ mod tests {
                 report.role_since_ms = Some(started);
             });
         }
-        let groups = Survey::new(sample).integrity().groups;
+        let groups = sample.integrity().groups;
         assert_eq!(Vec::from_iter(groups.iter().map(Vec::len)), [2, 1, 1]);
     }
 }

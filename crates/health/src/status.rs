@@ -8,7 +8,7 @@ use zooid_model::api::members::ServerView;
 
 use crate::backup::{BackupStatus, backup_health};
 use crate::elections::{LastElection, last_election};
-use crate::ensemble::{EnsembleView, MemberSummary, SIZES};
+use crate::ensemble::{MemberSummary, SIZES};
 use crate::finding::Finding;
 use crate::priorities::{LeaderPriorities, leader_priorities};
 use crate::quorum::Presence;

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use zooid_proto::members::Membership;
 
 use crate::agreement::voters;
-use crate::ensemble::EnsembleView;
 use crate::quorum::{Presence, QuorumStatus};
 use crate::report::ProbeFailure;
 use crate::survey::Survey;

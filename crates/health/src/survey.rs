@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 
 use zooid_proto::members::Membership;
 
-use crate::compat::sample::Observations;
-use crate::ensemble::{EnsembleView, MemberSample};
+use crate::ensemble::MemberSample;
 use crate::observation::Observation;
 use crate::report::ProbeFailure;
 use crate::self_report::SelfReport;
 
 /// Everything that was collected from an ensemble or a standalone server.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Survey {
-    pub(crate) members: Observations,
+    pub(crate) members: Vec<Observation>,
     pub(crate) unknown: Vec<i64>,
     pub(crate) shared: Vec<(Vec<String>, Vec<i64>)>,
     pub(crate) membership: Option<Membership>,
@@ -39,9 +38,7 @@ pub struct SurveyBuilder {
 
 impl SurveyBuilder {
     /// Completes the survey with the members whose client address is known.
-    pub fn build(self, observed: Vec<Observation>) -> Survey {
-        let mut members = Observations::default();
-        members.extend(observed);
+    pub fn build(self, mut members: Vec<Observation>) -> Survey {
         members.sort_by_key(|one| (one.id.unwrap_or(i64::MAX), one.address.clone()));
         let listed = self.membership.iter().flat_map(|all| all.members.keys());
         let unknown = listed.filter(|id| members.iter().all(|one| one.id != Some(**id)));
@@ -62,24 +59,6 @@ impl SurveyBuilder {
 /// Returns the members, so that a caller can add the results of further queries.
 pub fn observations_mut(survey: &mut Survey) -> &mut [Observation] {
     &mut survey.members
-}
-
-impl EnsembleView for Survey {
-    fn members(&self) -> impl Iterator<Item = &MemberSample> {
-        self.members.iter().map(|one| &one.sample)
-    }
-
-    fn unknown(&self) -> &[i64] {
-        &self.unknown
-    }
-
-    fn shared(&self) -> &[(Vec<String>, Vec<i64>)] {
-        &self.shared
-    }
-
-    fn membership(&self) -> Option<&Membership> {
-        self.membership.as_ref()
-    }
 }
 
 impl Survey {

@@ -1,26 +1,29 @@
 //! Sample ensembles for tests.
 
-#![allow(clippy::disallowed_types)]
-
 use zooid_proto::members::Membership;
 
-use crate::EnsembleSample;
 use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level};
 use crate::metrics::Metrics;
+use crate::observation::Observation;
 use crate::report::{
     Clients, FourLetterReply, ProbeFailure, ServerImplementation, ServerReport, Version,
 };
+use crate::survey::Survey;
 
 /// Returns a healthy Java ensemble: voters 1 to 3, of which 3 leads, and observer 4.
-pub fn ensemble() -> EnsembleSample {
+pub fn ensemble() -> Survey {
     let text = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
     let modes = ["follower", "follower", "leader", "observer"];
-    EnsembleSample {
-        members: (1..).zip(modes).map(member).collect(),
+    Survey {
+        members: (1..)
+            .zip(modes)
+            .map(member)
+            .map(Observation::from)
+            .collect(),
         membership: Some(Membership::parse(text, true).unwrap()),
         has_digests: true,
-        ..EnsembleSample::default()
+        ..Survey::default()
     }
 }
 
@@ -51,13 +54,25 @@ fn member((id, mode): (i64, &str)) -> MemberSample {
 }
 
 /// Modifies the report of a serving member.
-pub fn change(ensemble: &mut EnsembleSample, id: i64, modify: impl FnOnce(&mut ServerReport)) {
-    let member = ensemble.members.iter_mut().find(|one| one.id == Some(id));
-    modify(member.unwrap().report.as_mut().unwrap());
+pub fn change(ensemble: &mut Survey, id: i64, modify: impl FnOnce(&mut ServerReport)) {
+    edit(ensemble, id, |member| {
+        modify(member.report.as_mut().unwrap())
+    });
+}
+
+/// Modifies a member's sample, and derives the rest of its observation again.
+pub fn edit(ensemble: &mut Survey, id: i64, modify: impl FnOnce(&mut MemberSample)) {
+    let member = ensemble
+        .members
+        .iter_mut()
+        .find(|one| one.id == Some(id))
+        .unwrap();
+    modify(&mut member.sample);
+    *member = member.sample.clone().into();
 }
 
 /// Sets a value in a member's `mntr`.
-pub fn set_metric(ensemble: &mut EnsembleSample, id: i64, name: &str, value: &str) {
+pub fn set_metric(ensemble: &mut Survey, id: i64, name: &str, value: &str) {
     change(ensemble, id, |report| {
         let FourLetterReply::Received(metrics) = &mut report.metrics else {
             panic!("the member has no metrics");
@@ -67,9 +82,42 @@ pub fn set_metric(ensemble: &mut EnsembleSample, id: i64, name: &str, value: &st
 }
 
 /// Makes a member refuse connections.
-pub fn stop(ensemble: &mut EnsembleSample, id: i64) {
-    let member = ensemble.members.iter_mut().find(|one| one.id == Some(id));
-    member.unwrap().report = Err(ProbeFailure::Refused("refused".to_owned()));
+pub fn stop(ensemble: &mut Survey, id: i64) {
+    fail(ensemble, id, ProbeFailure::Refused("refused".to_owned()));
+}
+
+/// Replaces a member's report with a failure.
+pub fn fail(ensemble: &mut Survey, id: i64, failure: ProbeFailure) {
+    edit(ensemble, id, |member| member.report = Err(failure));
+}
+
+/// Removes a member from the survey, but not from the membership.
+pub fn omit(ensemble: &mut Survey, id: i64) {
+    ensemble.members.retain(|one| one.id != Some(id));
+}
+
+#[cfg(test)]
+impl Survey {
+    /// Adds a member's response to `srvr zooid`, whether it serves or not.
+    pub(crate) fn add_response(&mut self, address: &str, response: &str) {
+        self.update(address, |one| one.read(response));
+    }
+
+    pub(crate) fn add_idle_response(&mut self, address: &str, response: &str) {
+        self.update(address, |one| one.read_idle(response));
+    }
+
+    pub(crate) fn add_membership(&mut self, address: &str, membership: Membership) {
+        self.update(address, |one| one.membership = Some(membership.clone()));
+    }
+
+    fn update(&mut self, address: &str, change: impl Fn(&mut Observation)) {
+        let members = self.members.iter_mut();
+        members
+            .filter(|one| one.address == address)
+            .for_each(change);
+        self.identify_idle_members();
+    }
 }
 
 /// Formats the findings of one level as `about: text`.

@@ -8,7 +8,7 @@ use zooid_model::api::integrity::Integrity;
 
 use crate::backup::backup_health;
 use crate::consistency;
-use crate::ensemble::{EnsembleView, MemberSample};
+use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level, merge};
 use crate::observation::Observation;
 use crate::quorum::{Presence, QuorumStatus};
@@ -640,7 +640,7 @@ fn mixed_versions(survey: &Survey) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::evaluate;
-    use crate::testing::{at, change, ensemble, set_metric, stop};
+    use crate::testing::{fail, at, change, ensemble, set_metric, stop};
     use crate::{FourLetterReply, Metrics};
 
     fn may_stop(verdict: &Verdict) -> Vec<bool> {
@@ -653,7 +653,7 @@ mod tests {
 
     #[test]
     fn a_healthy_ensemble_tolerates_the_loss_of_any_member() {
-        let verdict = evaluate(&ensemble());
+        let verdict = ensemble().evaluate();
         assert_eq!(verdict.findings, []);
         assert_eq!(may_stop(&verdict), [true; 4]);
         assert_eq!(
@@ -667,7 +667,7 @@ mod tests {
         let mut sample = ensemble();
         stop(&mut sample, 1);
         set_metric(&mut sample, 3, "synced_followers", "1");
-        let verdict = evaluate(&sample);
+        let verdict = sample.evaluate();
         assert_eq!(may_stop(&verdict), [true, false, false, true]);
         assert_eq!(
             verdict.summary,
@@ -683,7 +683,7 @@ mod tests {
             report.before = report.baseline();
             (report.zxid, report.mismatches) = (report.zxid + 1, Some(1));
         });
-        let verdict = evaluate(&sample);
+        let verdict = sample.evaluate();
         assert_eq!(may_stop(&verdict), [true, false, false, true]);
         assert_eq!(verdict.warnings().count(), 1, "{verdict:?}");
     }
@@ -697,9 +697,9 @@ mod tests {
         change(&mut sample, 1, |report| {
             report.mode = "read-only".to_owned()
         });
-        let read_only = evaluate(&sample);
-        sample.members[0].report = Err(ProbeFailure::NotServing);
-        for verdict in [read_only, evaluate(&sample)] {
+        let read_only = sample.evaluate();
+        fail(&mut sample, 1, ProbeFailure::NotServing);
+        for verdict in [read_only, sample.evaluate()] {
             assert_eq!(verdict.state, HealthState::Unavailable);
             assert_eq!(may_stop(&verdict), [false; 4]);
             assert!(verdict.summary.contains("no quorum"), "{verdict:?}");
@@ -712,7 +712,7 @@ mod tests {
         let mut sample = ensemble();
         sample.members.retain(|one| one.id == Some(3));
         sample.unknown = vec![1, 2, 4];
-        let verdict = evaluate(&sample);
+        let verdict = sample.evaluate();
         assert_eq!(presence(&verdict), [Up, Up, Up, Unknown]);
         assert_eq!(
             (verdict.state, verdict.survives_one_loss),
@@ -720,7 +720,7 @@ mod tests {
         );
 
         set_metric(&mut sample, 3, "synced_followers", "1");
-        let verdict = evaluate(&sample);
+        let verdict = sample.evaluate();
         assert_eq!(presence(&verdict), [Up, Unknown, Unknown, Unknown]);
         assert_eq!(may_stop(&verdict), [false, false, false, true]);
         assert_eq!(
@@ -729,7 +729,7 @@ mod tests {
         );
 
         sample.in_quorum = [2, 3].into();
-        assert_eq!(presence(&evaluate(&sample)), [Up, Down, Up, Unknown]);
+        assert_eq!(presence(&sample.evaluate()), [Up, Down, Up, Unknown]);
     }
 
     #[test]
@@ -737,14 +737,14 @@ mod tests {
         let mut sample = ensemble();
         sample.membership = None;
         set_metric(&mut sample, 3, "quorum_size", "5");
-        let verdict = evaluate(&sample);
+        let verdict = sample.evaluate();
         assert_eq!(
             verdict.summary,
             "Degraded: serving, but the membership is unknown."
         );
         assert_eq!(may_stop(&verdict), [false, false, false, true]);
         set_metric(&mut sample, 3, "quorum_size", "3");
-        assert_eq!(evaluate(&sample).state, HealthState::Healthy);
+        assert_eq!(sample.evaluate().state, HealthState::Healthy);
     }
 
     #[test]
@@ -752,8 +752,8 @@ mod tests {
         let mut sample = ensemble();
         sample.membership = None;
         sample.members.truncate(1);
-        sample.members[0].report = Err(ProbeFailure::Unknown("this port speaks TLS".to_owned()));
-        let verdict = evaluate(&sample);
+        fail(&mut sample, 1, ProbeFailure::Unknown("this port speaks TLS".to_owned()));
+        let verdict = sample.evaluate();
         assert_eq!(verdict.summary, "Unknown: no server could be queried.");
         assert_eq!(presence(&verdict), [Presence::Unknown]);
         assert_eq!(verdict.state, HealthState::Unavailable);
@@ -762,8 +762,8 @@ mod tests {
     #[test]
     fn a_leader_that_serves_no_clients_is_up() {
         let mut sample = ensemble();
-        sample.members[2].report = Err(ProbeFailure::NotServing);
-        let verdict = evaluate(&sample);
+        fail(&mut sample, 3, ProbeFailure::NotServing);
+        let verdict = sample.evaluate();
         assert_eq!(may_stop(&verdict), [true; 4]);
         assert!(
             verdict.summary.starts_with("Healthy: 3 of 3"),
@@ -775,23 +775,22 @@ mod tests {
     fn an_idle_java_voter_is_down_if_another_voter_is_known_to_lead() {
         use Presence::{Down, Up};
         let mut sample = ensemble();
-        sample.members[1].report = Err(ProbeFailure::NotServing);
+        fail(&mut sample, 2, ProbeFailure::NotServing);
 
         let mut unreachable_leader = sample.clone();
-        unreachable_leader.members[2].report =
-            Err(ProbeFailure::Unreachable("no route".to_owned()));
+        fail(&mut unreachable_leader, 3, ProbeFailure::Unreachable("no route".to_owned()));
         change(&mut unreachable_leader, 1, |follower| {
             follower.health_metrics = Metrics::parse("zk_leader_id\t3\nzk_leader_epoch\t1\n");
         });
 
-        sample.members[2].report = Err(ProbeFailure::NotServing);
-        let mut idle_leader = Survey::new(sample);
+        fail(&mut sample, 3, ProbeFailure::NotServing);
+        let mut idle_leader = sample;
         let mut own = crate::SelfReport::default();
         (own.id, own.state) = (Some(3), "leader".to_owned());
         own.learners = [1, 4].into();
         idle_leader.add_response("host3:2181", &own.line());
 
-        let verdicts = [evaluate(&unreachable_leader), idle_leader.evaluate()];
+        let verdicts = [unreachable_leader.evaluate(), idle_leader.evaluate()];
         assert_eq!(verdicts.each_ref().map(presence), [[Up, Down, Up, Up]; 2]);
         assert_eq!(verdicts.map(|it| may_stop(&it)[2]), [false; 2]);
     }
@@ -801,7 +800,7 @@ mod tests {
         let mut sample = ensemble();
         stop(&mut sample, 1);
         // The leader still counts both followers.
-        let verdict = evaluate(&sample);
+        let verdict = sample.evaluate();
         assert!(
             verdict.summary.starts_with("Healthy: 3 of 3"),
             "{verdict:?}"
@@ -814,13 +813,13 @@ mod tests {
         for lost_ms in [None, Some(7)] {
             let mut sample = ensemble();
             for at in [0, 1, 3] {
-                sample.members[at].report = Err(ProbeFailure::Unreachable("no route".to_owned()));
+                fail(&mut sample, at as i64 + 1, ProbeFailure::Unreachable("no route".to_owned()));
             }
             let mut own = crate::SelfReport::default();
             (own.id, own.state) = (Some(3), "leader".to_owned());
             own.learners = [1, 2].into();
             own.contacts.extend(lost_ms.map(|ms| (4, Some(ms))));
-            let mut survey = Survey::new(sample);
+            let mut survey = sample;
             survey.add_response("host3:2181", &own.line());
             let verdict = survey.evaluate();
             let warns = verdict.warnings().any(|it| it.about.contains("server.4"));
@@ -836,7 +835,7 @@ mod tests {
         set_metric(&mut sample, 2, "open_file_descriptor_count", "1020");
         set_metric(&mut sample, 2, "max_file_descriptor_count", "1024");
         set_metric(&mut sample, 1, "members_certificate_days_left", "-3");
-        let verdict = evaluate(&sample);
+        let verdict = sample.evaluate();
         let found = at(&verdict.findings, Level::Risk);
         let all = found.join("\n");
         assert_eq!(verdict.state, HealthState::Degraded);
@@ -865,12 +864,12 @@ mod tests {
                     (FourLetterReply::NotAllowed, FourLetterReply::NotAllowed);
             });
         }
-        assert_eq!(evaluate(&sample).findings.len(), 1);
+        assert_eq!(sample.evaluate().findings.len(), 1);
         for id in 1..=4 {
             change(&mut sample, id, |report| {
                 report.health_metrics = Metrics::parse("zk_quorum_size\t3\n");
             });
         }
-        assert_eq!(evaluate(&sample).findings, []);
+        assert_eq!(sample.evaluate().findings, []);
     }
 }

@@ -1,6 +1,5 @@
 //! Reports the checks that the four-letter word whitelist prevented.
 
-use crate::ensemble::EnsembleView;
 use crate::finding::{Finding, Level};
 use crate::survey::Survey;
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use zooid_proto::members::Membership;
 
 use crate::elections::Leadership;
-use crate::ensemble::EnsembleView;
 use crate::quorum_report::{MemberReport, QuorumReport};
 use crate::resources::is_set;
 use crate::self_report::SelfReport;

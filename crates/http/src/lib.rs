@@ -9,7 +9,6 @@ mod body;
 mod budget;
 mod caller;
 pub mod client;
-mod compat;
 mod file;
 mod limits;
 mod platform;
@@ -22,8 +21,6 @@ mod streaming_body;
 pub use address::listen_address;
 pub use axum;
 pub use caller::{Caller, PeerCertificates};
-#[doc(hidden)]
-pub use compat::*;
 pub use file::{FileBody, save};
 pub use limits::{
     BYTES_PER_REQUEST, MAX_ACTIVE_REQUESTS, MAX_CONNECTIONS, RequestControl, WeakSocket,

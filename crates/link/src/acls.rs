@@ -1,7 +1,5 @@
 //! Maps the ACLs of source nodes to those of their copies.
 
-#[doc(hidden)]
-pub use crate::compat::acls::*;
 use anyhow::bail;
 use zooid_client::{Acl, perms};
 use zooid_proto::Jute as _;

@@ -11,8 +11,6 @@ use zooid_model::id::parse_id;
 use zooid_proto::Jute as _;
 use zooid_subtree::sequence::next_number;
 
-#[doc(hidden)]
-pub use crate::compat::change::*;
 use crate::map::is_reserved;
 
 /// The kind of a change.

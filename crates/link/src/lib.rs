@@ -13,7 +13,6 @@
 pub mod acls;
 pub mod change;
 mod clock;
-mod compat;
 mod counters;
 pub mod coverage;
 mod difference;
@@ -51,8 +50,6 @@ pub mod verify;
 pub use acls::AclPolicy;
 pub use change::{Change, Kind, NodeLifetime};
 pub use clock::now_ms;
-#[doc(hidden)]
-pub use compat::*;
 pub use counters::SourceCounters;
 pub use events::Event;
 pub use handover::CleanupReport;

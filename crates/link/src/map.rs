@@ -1,7 +1,5 @@
 //! Maps source paths to target paths.
 
-#[doc(hidden)]
-pub use crate::compat::map::*;
 use anyhow::bail;
 use zooid_proto::path::validate;
 use zooid_proto::reserved::SYSTEM_SUBTREES;

@@ -35,7 +35,6 @@ use zooid_subtree::sequence::{CounterFailureCause, Counters};
 
 use crate::change::{Change, NodeLifetime};
 use crate::clock::now_ms;
-pub use crate::compat::mirror::*;
 use crate::counters::{SourceCounters, find_low};
 use crate::map::{PathMap, is_within};
 use crate::node::Node;

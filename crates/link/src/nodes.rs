@@ -16,7 +16,6 @@ use zooid_model::id::HexId;
 use zooid_proto::reserved::ROOT;
 
 use crate::change::{Change, Kind};
-pub use crate::compat::nodes::*;
 use crate::events::EventParser;
 use crate::http::{ApiClient, Failure, origin};
 use crate::session::MODIFY;

@@ -13,7 +13,6 @@ use zooid_proto::path::parent;
 use zooid_proto::reserved::LINKS;
 
 use crate::change::{Change, DecodedChange, Kind, Metadata};
-pub use crate::compat::source::*;
 use crate::counters::SourceCounters;
 use crate::coverage::{ScanCompletenessCheck, SourceCoverage};
 use crate::events::Event;

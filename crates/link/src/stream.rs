@@ -13,8 +13,6 @@ use zooid_model::api::changes::NOT_IN_HISTORY;
 use zooid_proto::Secret;
 use zooid_proto::reserved::{ID, LINKS};
 
-#[doc(hidden)]
-pub use crate::compat::stream::*;
 use crate::events::{Event, EventParser};
 use crate::http::{ApiClient, Failure, cause};
 

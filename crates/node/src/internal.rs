@@ -20,7 +20,6 @@ pub use crate::clients::sessions::events::{
 pub use crate::clients::sessions::passwords::{
     MemberSupport, PasswordSetting, PasswordState, has_secret_password,
 };
-pub use crate::compat::driver::released_disk_job;
 pub use crate::conn::submission::Submission;
 pub use crate::persistence::disk::space::{LargeWrite, SpaceProvider};
 pub use crate::persistence::feed::boundary::with_verified_boundaries;
@@ -42,9 +41,8 @@ use crate::metrics::cost::Cost;
 use crate::persistence::disk::{Disk, DiskJob};
 use crate::persistence::transfer::IncomingSnapshot;
 use crate::{ClockReading, CloseReason, Conn, ConnHandle, ReceiveResult, ServerCore, ServerState};
-use std::any::Any;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock};
 use zooid_zab::{ConnId, DiskOp, DiskOpId};
 
 /// Lets an in-process session use the protocol's extensions, such as paging.
@@ -174,12 +172,6 @@ pub fn disk_job(token: DiskOpId, op: DiskOp) -> DiskJob {
         op,
         keeps_tree: false,
     }
-}
-
-/// The private state of the runtime that drives this server.
-#[inline]
-pub fn runtime_slot(shared: &ServerState) -> &OnceLock<Box<dyn Any + Send + Sync>> {
-    &shared.runtime
 }
 
 pub fn client_limits(shared: &ServerState) -> &ActiveLimits {

@@ -26,7 +26,6 @@
 
 mod access;
 mod clients;
-mod compat;
 pub mod conn;
 pub mod core;
 #[cfg(feature = "internal")]
@@ -42,8 +41,6 @@ pub mod time;
 mod writes;
 
 pub use clients::handle::{CloseMode, ConnHandle, ConnId, ConnWaker};
-#[doc(hidden)]
-pub use compat::*;
 pub use conn::{AuthRequest, AuthResult, CloseReason, Conn, DriverAction, ReceiveResult};
 pub use core::{LogAppend, ServerCore};
 pub use state::service::ServingMode;

@@ -1,7 +1,5 @@
 //! Clock values, which callers pass in: this crate reads no clock.
 
-#[doc(hidden)]
-pub use crate::compat::time::*;
 /// A simultaneous reading of the monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ClockReading {

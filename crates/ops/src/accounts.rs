@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use tokio::time::sleep;
-use zooid_health::internal::EnsembleView;
 use zooid_node::administrators::LOCAL;
 use zooid_node::auth::SUPER;
 use zooid_probe::{ProbeDepth, hosts};

@@ -12,7 +12,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use zooid_client::{Client, Options, Security, Tls};
 use zooid_config::Config;
-use zooid_health::internal::EnsembleView;
 use zooid_node::administrators::{LOCAL, hash};
 use zooid_node::auth::SUPER;
 pub use zooid_probe::control::CallError;

@@ -6,7 +6,6 @@ use anyhow::{Context as _, anyhow, bail};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use zooid_client::Client;
-use zooid_health::internal::EnsembleView;
 use zooid_health::transfer::{POLL_INTERVAL, Transfer, TransferFailure};
 use zooid_health::{Leadership, Survey};
 use zooid_model::api::elections::LeaderTransfer;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use zooid_client::{Security, Tls};
 use zooid_config::{AdminHttps, Config};
 use zooid_health::Survey;
-use zooid_health::internal::{EnsembleView, Observation, has_capacity_alarm};
+use zooid_health::internal::{Observation, has_capacity_alarm};
 use zooid_probe::hosts::{self, host_of};
 use zooid_probe::internal::observe;
 use zooid_probe::{ProbeDepth, Prober};

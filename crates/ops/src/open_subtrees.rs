@@ -1,14 +1,10 @@
 //! Checks an ensemble for world-writable subtrees, for `zooid doctor`.
 
-mod compat;
-
 use zooid_client::Security;
-use zooid_health::internal::EnsembleView;
 use zooid_health::{Finding, Level, Survey};
 use zooid_runtime::control::open_subtrees::OpenSubtrees;
 
 use crate::administrator::{Administrator, CallError, Member};
-pub use compat::check;
 
 /// Has one serving member scan its tree. That needs the `local` administrator, or a secret in `security`.
 /// It writes no node, so a local administrator asks only its own member.

@@ -7,8 +7,6 @@ use zooid_config::internal::{MembershipError, read_membership};
 use zooid_config::{ClientAddress, Member, Membership, properties};
 use zooid_proto::address::{is_wildcard, join, without_brackets};
 
-pub use crate::compat::find_member;
-
 /// Parses `host:port,host:port` and ignores a chroot suffix, as in Kafka's `zookeeper.connect`.
 ///
 /// # Errors

@@ -3,7 +3,6 @@
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
 mod admin;
-mod compat;
 mod connect;
 pub mod control;
 mod exposure;

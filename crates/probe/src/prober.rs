@@ -7,9 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time;
 use zooid_client::{Client, Options, Security};
-use zooid_health::internal::{
-    EnsembleView, Observation, PolicyWait, SurveyBuilder, observations_mut,
-};
+use zooid_health::internal::{Observation, PolicyWait, SurveyBuilder, observations_mut};
 use zooid_health::{
     AnonymousAccess, DigestMismatchBaseline, MemberSample, ProbeFailure, ReportRequest, SelfReport,
     ServerReport, Survey, colocated_client_port, conf_membership, current_memberships,

@@ -3,8 +3,6 @@
 //! Integers are big-endian and records have no tags. Strings and buffers have a length prefix, in
 //! which -1 means null.
 
-#[doc(hidden)]
-pub use crate::compat::jute::*;
 use std::borrow::Cow;
 
 /// A string that may be null on the wire. Null and empty are different values.

@@ -35,7 +35,6 @@ pub mod jute;
 pub mod address;
 pub mod admin;
 pub mod client;
-mod compat;
 pub mod compression;
 mod counter_jump;
 pub mod defaults;

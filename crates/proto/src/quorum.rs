@@ -16,8 +16,6 @@ pub use snapshot::{
     SnapshotDecoder, SnapshotEncoder, SnapshotItem, SnapshotStreamError, StreamedNode,
 };
 
-#[doc(hidden)]
-pub use crate::compat::quorum::*;
 use crate::jute::{Buf, FixedSize, Jute, List, Reader, Writer};
 use crate::records::Id;
 use std::borrow::Cow;

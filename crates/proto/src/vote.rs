@@ -3,8 +3,6 @@
 //! The connecting member sends one [`InitialMessage`], which has no reply. Both sides then send frames
 //! ([`FrameDecoder`]) that each contain one [`Notification`].
 
-#[doc(hidden)]
-pub use crate::compat::vote::*;
 use std::borrow::Cow;
 
 /// A hello with one address (3.5 and later).

@@ -17,7 +17,6 @@
 
 mod barrier;
 mod cache;
-mod compat;
 mod condition;
 mod config;
 mod counter;
@@ -45,8 +44,6 @@ mod wait_queue;
 
 pub use barrier::{Barrier, DoubleBarrier, DoubleBarrierGuard};
 pub use cache::{CacheStatus, Change, Changes, Node, NodeCache, TreeCache};
-#[doc(hidden)]
-pub use compat::*;
 pub use condition::Condition;
 pub use config::{Config, ConfigUpdates, Format};
 pub use counter::{Counter, CounterEncoding, CounterUpdates};
@@ -69,3 +66,6 @@ pub use read_write::{ReadWriteLock, ReadWriteLockHalf};
 pub use selector::LeaderSelector;
 pub use semaphore::Semaphore;
 pub use wait_queue::LockParticipant;
+// Released user docs show this name.
+#[doc(hidden)]
+pub use self::RecipeOptions as Setup;

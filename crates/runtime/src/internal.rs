@@ -48,7 +48,7 @@ pub fn submit(server: &Server, requests: &mut Vec<Submission>) {
 
 /// Asks the core to replace its state. If it cannot, it drops [`RestoreRequest::done`].
 pub fn restore(server: &Server, request: RestoreRequest) {
-    server.runtime().core.post(CoreMessage::Restore(request));
+    let _ = server.core.send(CoreMessage::Restore(request));
 }
 
 /// Whether this machine has the address of `host`. It blocks for a DNS lookup.
@@ -62,7 +62,7 @@ pub fn client_ports(server: &Server, member: &Member) -> Vec<(String, Option<zoo
 }
 
 pub fn has_core_exited(server: &Server) -> bool {
-    server.runtime().core.has_exited()
+    server.core.is_closed()
 }
 
 pub fn is_member(server: &Server) -> bool {
@@ -71,7 +71,7 @@ pub fn is_member(server: &Server) -> bool {
 
 /// Allows reloading a server whose configuration was loaded together with `values`.
 pub fn enable_reload(server: &std::sync::Arc<Server>, values: ActiveValues) {
-    *server.runtime().reloader.lock() = Some(Reloader::new(values));
+    *server.reloader.lock() = Some(Reloader::new(values));
     crate::settings::policy_task::start(server);
 }
 
@@ -161,7 +161,7 @@ pub fn count_denied_read(server: &Server, operation: &str, path: &str, ids: &[Id
 
 /// Lets previews of the subtree ACLs name the reader of a change stream.
 pub fn register_stream(server: &Server, stream: OpenStream) -> StreamRegistration {
-    server.runtime().open_streams.register(stream)
+    server.open_streams.register(stream)
 }
 
 /// Answers `/metrics` with the query `asked`.

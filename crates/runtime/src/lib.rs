@@ -5,7 +5,6 @@
 pub mod admin;
 pub mod backup;
 pub mod clients;
-mod compat;
 pub mod control;
 pub mod core;
 pub mod ensemble;
@@ -23,8 +22,6 @@ pub mod state;
 pub mod storage;
 pub mod tasks;
 
-#[doc(hidden)]
-pub use compat::paths::at_root::*;
 pub use settings::preflight::check;
 pub use startup::dry_run::dry_run;
 pub use state::Server;

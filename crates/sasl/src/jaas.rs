@@ -15,8 +15,6 @@ mod tokens;
 
 use zooid_proto::Secret;
 
-#[doc(hidden)]
-pub use crate::compat::jaas::*;
 use crate::text::one_line;
 use tokens::{Token, Tokens};
 use zooid_proto::text::decode_lossy;

@@ -13,7 +13,6 @@
 
 use std::fmt;
 
-mod compat;
 pub mod digest_md5;
 mod directives;
 mod exchange;
@@ -30,8 +29,6 @@ mod service;
 mod text;
 pub mod users;
 
-#[doc(hidden)]
-pub use compat::*;
 pub use mechanism::PasswordMechanism;
 pub use passwords::PasswordAcceptor;
 pub use service::Service;

@@ -5,8 +5,6 @@
 pub use crate::service::{Nonce, Service};
 use std::sync::Arc;
 
-#[doc(hidden)]
-pub use crate::compat::passwords::*;
 use crate::{Acceptor, AcceptorStep, PasswordMechanism, SaslError, Users};
 
 /// Accepts any [`PasswordMechanism`], depending on the peer's first token.

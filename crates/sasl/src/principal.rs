@@ -5,8 +5,6 @@
 use regex_lite::{Captures, Regex};
 
 use crate::SaslError;
-#[doc(hidden)]
-pub use crate::compat::principal::*;
 
 /// The parts of `first/host@REALM`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,8 +14,6 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use zooid_proto::Secret;
 
-#[doc(hidden)]
-pub use crate::compat::scram::*;
 use crate::directives::MAX_TOKEN_BYTES;
 use crate::exchange::{
     ClientExchangeState, ClientMechanism, ServerExchangeState, ServerMechanism, password_id,

@@ -7,12 +7,11 @@
 
 pub mod admin;
 mod api;
-mod compat;
 mod console;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;
 pub mod run;
 
-pub use compat::*;
 pub use run::{serve, serve_with};
+pub use zooid_runtime::StartError;

@@ -2,8 +2,6 @@
 //! transaction and nothing that was never prepared, and must survive later crashes once clients may
 //! have seen it.
 
-#[doc(hidden)]
-pub use crate::compat::check::*;
 use crate::dice::SimRng;
 use crate::disk::{BIT_ROT_KINDS, BitRotKind, Crash, Disk, FaultyFileSystem, SECTOR_BYTES};
 use crate::history::{History, StateFingerprint, dump};

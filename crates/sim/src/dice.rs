@@ -1,8 +1,6 @@
 //! A counter-based random number generator. Each value is a hash of a seed, a stream ID and a
 //! counter, so removing one random choice does not change the others.
 
-#[doc(hidden)]
-pub use crate::compat::dice::*;
 use zooid_proto::random::{GOLDEN_GAMMA, SplitMix64};
 
 /// A deterministic pseudo-random value for the given arguments.

@@ -6,8 +6,6 @@
 //! directory is synced, the same holds for each change of its entries. Tests can make syncs and
 //! writes fail after partial completion.
 
-#[doc(hidden)]
-pub use crate::compat::disk::*;
 use crate::dice::{SimRng, hash};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};

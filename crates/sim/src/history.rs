@@ -1,8 +1,6 @@
 //! The expected state after each transaction, from a reference tree to which only the transactions
 //! are applied.
 
-#[doc(hidden)]
-pub use crate::compat::history::*;
 use foldhash::quality::FixedState;
 use std::fmt::Write as _;
 use std::hash::{BuildHasher, Hash, Hasher};

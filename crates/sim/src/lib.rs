@@ -14,7 +14,6 @@
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 
 pub mod check;
-mod compat;
 pub mod dice;
 pub mod disk;
 pub mod ensemble;

@@ -5,8 +5,6 @@ use crate::check::{
     CrashOutcome, CrashPoint, POST_CRASH_ACTIONS, PostCrashAction, RecoveryOracle, any_crash,
     check, expect,
 };
-#[doc(hidden)]
-pub use crate::compat::run::*;
 use crate::dice::{SimRng, hash};
 use crate::disk::{BIT_ROT_KINDS, Crash, Disk, FaultCounts, Faults, FaultyFileSystem, Op};
 use crate::history::History;

@@ -1,7 +1,5 @@
 //! A single-stepped server. Each step performs one operation of one of the real server's threads.
 
-#[doc(hidden)]
-pub use crate::compat::server::*;
 use crate::dice::SimRng;
 use crate::disk::{FaultCounts, FaultyFileSystem};
 use crate::history::History;

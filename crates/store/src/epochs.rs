@@ -1,7 +1,5 @@
 //! Reads and atomically replaces a quorum member's epoch files, which hold decimal text.
 
-#[doc(hidden)]
-pub use crate::compat::epochs::*;
 use crate::durable::replace_durably;
 use crate::error::{IoContext, StoreError};
 use crate::files::{FileSystem, read_small};

@@ -1,7 +1,5 @@
 //! Storage errors, which name the affected file and tell the operator what to do.
 
-#[doc(hidden)]
-pub use crate::compat::error::*;
 use crate::files::LockError;
 use std::fmt;
 use std::io;

@@ -1,8 +1,6 @@
 //! What the store asks of a file system, small enough that a simulated disk can answer it: every
 //! call is one step that can fail or be the last one before a crash.
 
-#[doc(hidden)]
-pub use crate::compat::files::*;
 use std::fmt;
 use std::fs;
 use std::io::{self, Read as _, Write as _};

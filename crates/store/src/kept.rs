@@ -4,8 +4,6 @@
 //! `dataLogDir`. Each such directory is a complete data directory on which a server can be started.
 //! Otherwise, both Java and Zooid ignore it.
 
-#[doc(hidden)]
-pub use crate::compat::kept::*;
 use crate::cut_entries::{DAMAGED_PREFIX, TORN_PREFIX, UNCOMMITTED_PREFIX, copy_number};
 use crate::durable::{copy, remove_if_present};
 use crate::error::{IoContext, StoreError};

@@ -1,7 +1,5 @@
 //! Defines a server's directory layout and file names, and validates and locks the directories.
 
-#[doc(hidden)]
-pub use crate::compat::layout::*;
 use crate::epochs;
 use crate::error::{IoContext, StoreError};
 use crate::files::{DirectoryEntry, FileSystem, Lock, LockError, UNFINISHED};

@@ -23,7 +23,6 @@
 
 mod atomic_file;
 pub mod compact;
-mod compat;
 pub mod cut_entries;
 mod direct;
 mod durable;
@@ -54,8 +53,6 @@ pub mod truncate;
 mod zero_fill;
 
 pub use atomic_file::AtomicFile;
-#[doc(hidden)]
-pub use compat::*;
 pub use error::{CorruptLog, CorruptionKind, StoreError};
 pub use files::{FileSystem, OsFileSystem};
 pub use layout::DataDirs;

@@ -4,8 +4,6 @@
 //! Adler-32 of the payload, stored as a long), a length, the payload and the byte `B`. All bytes
 //! after the last entry are zero.
 
-#[doc(hidden)]
-pub use crate::compat::log::*;
 use crate::direct::{BLOCK_BYTES, DirectLog, MAX_DIRECT_BYTES};
 use crate::error::{EntryError, IoContext, StoreError};
 use crate::files::{File, FileSystem, unfinished};

@@ -1,7 +1,5 @@
 //! An in-memory file system for tests.
 
-#[doc(hidden)]
-pub use crate::compat::mem::*;
 use crate::files::{DirectoryEntry, File, FileMetadata, FileSystem, Lock, LockError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};

@@ -1,7 +1,5 @@
 //! Removes snapshots and logs that recovery no longer needs.
 
-#[doc(hidden)]
-pub use crate::compat::purge::*;
 use crate::error::{IoContext, StoreError};
 use crate::files::FileSystem;
 use crate::inherited::{self, InheritedFiles};

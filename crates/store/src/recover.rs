@@ -1,8 +1,6 @@
 //! Rebuilds the state from a data directory: selects a snapshot, replays the log, and distinguishes
 //! repairable crash damage from fatal corruption.
 
-#[doc(hidden)]
-pub use crate::compat::recover::*;
 use crate::cut_entries;
 use crate::error::{CorruptLog, CorruptionKind, IoContext, StoreError};
 pub use crate::extent::LogExtent;

@@ -14,8 +14,6 @@ pub mod xerial;
 pub use encode::{SnapshotEncoder, put_node};
 pub use parse::{ChecksumTrailer, SnapshotItem, SnapshotMeta, SnapshotParser};
 
-#[doc(hidden)]
-pub use crate::compat::snapshot::*;
 use crate::error::{IoContext, StoreError};
 use crate::files::{File, FileSystem, unfinished};
 use crate::layout::{SNAPSHOT, ZxidFile};

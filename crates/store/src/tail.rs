@@ -3,8 +3,6 @@
 
 #![allow(missing_docs)]
 
-#[doc(hidden)]
-pub use crate::compat::tail::*;
 use crate::epoch_boundary::EpochBoundary;
 use crate::error::StoreError;
 use crate::files::FileSystem;

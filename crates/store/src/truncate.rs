@@ -1,7 +1,5 @@
 //! Removes transactions that the leader never committed.
 
-#[doc(hidden)]
-pub use crate::compat::truncate::*;
 use crate::error::{IoContext, StoreError};
 use crate::files::{FileSystem, read_small};
 use crate::layout::{DataDirs, ZxidFile};

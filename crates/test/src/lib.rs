@@ -15,13 +15,10 @@
 //! The servers run in the test's process, on its runtime, and stop with it. Operations panic on
 //! failure, like assertions.
 
-mod compat;
 mod ensemble;
 mod partition;
 mod server;
 
-#[doc(hidden)]
-pub use compat::*;
 pub use ensemble::Ensemble;
 pub use partition::PartitionSwitch;
 pub use server::Server;

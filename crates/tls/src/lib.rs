@@ -3,7 +3,6 @@
 mod algorithm;
 mod awslc;
 mod certificate;
-mod compat;
 mod context;
 mod crypto_policy;
 mod der;
@@ -36,8 +35,6 @@ mod subject;
 mod summary;
 mod trust;
 
-#[doc(hidden)]
-pub use compat::*;
 pub use context::{Context, ReloadResult};
 pub use error::TlsError;
 pub use https::https_client_config;

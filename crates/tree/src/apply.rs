@@ -6,8 +6,6 @@
 
 use crate::acl::AclId;
 use crate::arena::NodeId;
-#[doc(hidden)]
-pub use crate::compat::apply::*;
 use crate::index::PathHash;
 use crate::index::split;
 use crate::owner::{CONTAINER_OWNER, ttl_owner};

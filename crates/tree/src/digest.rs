@@ -1,8 +1,6 @@
 //! Computes the digest used to compare trees (`DigestCalculator` in Java). It is the sum, over all
 //! nodes, of a checksum of the path, data and persisted stat. ACLs are not covered.
 
-#[doc(hidden)]
-pub use crate::compat::digest::*;
 use crc32fast::Hasher;
 use std::sync::LazyLock;
 use zooid_proto::records::StatPersisted;

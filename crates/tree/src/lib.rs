@@ -20,7 +20,6 @@ pub mod acl;
 mod allocation;
 pub mod apply;
 mod arena;
-mod compat;
 mod counters;
 pub mod digest;
 mod index;
@@ -45,8 +44,6 @@ pub mod watch;
 
 pub use acl::AclId;
 pub use apply::{Change, ChangeKind, ChangeListener, TxnResult};
-#[doc(hidden)]
-pub use compat::*;
 pub use counters::{CounterNearOverflow, HIGH_CHILD_COUNTER};
 pub use digest::{DIGEST_VERSION, digest_after_stat_change, node_digest};
 pub use index::PathHash;

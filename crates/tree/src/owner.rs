@@ -1,7 +1,5 @@
 //! Derives a node's lifetime from its stored ephemeral owner (`EphemeralType` in Java).
 
-#[doc(hidden)]
-pub use crate::compat::owner::*;
 /// The stored owner of a container node.
 pub const CONTAINER_OWNER: i64 = i64::MIN;
 

@@ -5,8 +5,6 @@
 //! per node.
 
 use crate::arena::NodeId;
-#[doc(hidden)]
-pub use crate::compat::visit::*;
 use crate::tree::{NodeRef, Tree};
 
 /// A traversal in progress. It must be used only with the tree that created it.

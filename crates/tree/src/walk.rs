@@ -11,8 +11,6 @@
 mod capture;
 
 use crate::arena::NodeId;
-#[doc(hidden)]
-pub use crate::compat::walk::*;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zooid_proto::records::{Acl, StatPersisted};

@@ -11,8 +11,6 @@ use crate::acl::AclId;
 use crate::allocation::allocated;
 use crate::apply::{Change, ChangeKind};
 use crate::arena::Slab;
-#[doc(hidden)]
-pub use crate::compat::watch::*;
 use crate::index::PathIndex;
 use crate::index::split;
 use fanout::EventSink;

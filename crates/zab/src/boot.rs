@@ -1,7 +1,5 @@
 //! The settings and the recovered state that a peer starts with.
 
-#[doc(hidden)]
-pub use crate::compat::boot::*;
 use crate::io::{Proposal, Sid};
 
 /// Settings that are fixed for the lifetime of the server.

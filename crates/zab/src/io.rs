@@ -4,8 +4,6 @@
 //! disk operations all keep the order in which the peer emitted them. Time is passed as an
 //! argument, in monotonic milliseconds.
 
-#[doc(hidden)]
-pub use crate::compat::io::*;
 use std::sync::Arc;
 use zooid_proto::records::Id;
 

@@ -9,7 +9,6 @@
 
 pub mod boot;
 mod cause;
-mod compat;
 mod conditional_commit;
 mod connection_manager;
 mod core;
@@ -58,8 +57,6 @@ mod vote;
 
 pub use boot::{LogSyncPolicy, PeerSettings, RecoveredPeerState};
 pub use cause::ElectionCause;
-#[doc(hidden)]
-pub use compat::*;
 pub use headroom::Headroom;
 pub use io::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Port, Proposal, Role, Sid, SyncReport,

@@ -1,7 +1,5 @@
 //! The status and measurements that a peer exposes to operators.
 
-#[doc(hidden)]
-pub use crate::compat::status::*;
 use crate::io::{ConnId, Role, Sid};
 
 /// The protocol phase of a peer (`ZabState` in Java).

@@ -1,13 +1,11 @@
-//! Checks the number and the order of the folders in the large crates, and that our code uses no path that only `compat` keeps.
+//! Checks the number and the order of the folders in the large crates.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use super::cycles::{Graph, Module, graphs, paths};
+use super::cycles::{Graph, Module, graphs};
 use super::text::File;
 
 const RUNTIME: &str = "crates/runtime/src/";
-const RELEASED_PATHS: &str = "crates/runtime/src/compat/paths.rs";
 
 /// The files and directories at the top of a crate's `src`. A newcomer should see its design at a glance.
 const MAX_TOP_LEVEL_ENTRIES: usize = 24;
@@ -39,7 +37,7 @@ const CONFIG_LAYOUT: Layout = Layout {
         "reload",
         "reports",
     ],
-    unordered: &["compat", "internal"],
+    unordered: &["internal"],
 };
 
 const NODE_LAYOUT: Layout = Layout {
@@ -58,7 +56,7 @@ const NODE_LAYOUT: Layout = Layout {
         "member",
     ],
     // `state` has a field for each component.
-    unordered: &["state", "compat", "internal"],
+    unordered: &["state", "internal"],
 };
 
 const RUNTIME_LAYOUT: Layout = Layout {
@@ -81,11 +79,8 @@ const RUNTIME_LAYOUT: Layout = Layout {
         "startup",
     ],
     // `state` has a field for each component, and the other two export items from all folders.
-    unordered: &["state", "compat", "internal"],
+    unordered: &["state", "internal"],
 };
-
-/// The program that shows that the released paths still work.
-const RELEASED_PROGRAM: &str = "crates/server/tests/it/compat.rs";
 
 /// Checks each crate in [`LAYOUTS`].
 pub(super) fn order(files: &[File]) -> Vec<String> {
@@ -161,56 +156,6 @@ impl Layout {
     }
 }
 
-/// Reports each use of a former path of a runtime module.
-pub(super) fn former_paths(files: &[File]) -> Vec<String> {
-    let released = files.iter().find(|it| it.path == Path::new(RELEASED_PATHS));
-    let former = released.map_or_else(Vec::new, |file| reexported_modules(&file.text));
-    let mut problems = BTreeSet::new();
-    if former.is_empty() {
-        problems.insert(format!("{RELEASED_PATHS}: lists no released path"));
-    }
-    let is_checked = |file: &&File| {
-        file.path.extension().is_some_and(|it| it == "rs")
-            && !file.path.starts_with("xtask")
-            && file.path != Path::new(RELEASED_PROGRAM)
-    };
-    for file in files.iter().filter(is_checked) {
-        // A relative path starts with the two names of this placeholder, so it matches nothing.
-        for path in paths(&vec!["", ""], &file.text) {
-            let is_runtime = |name: &&str| ["zooid_runtime", "zooid_server"].contains(name);
-            let within = match path.iter().position(is_runtime) {
-                Some(at) => &path[at + 1..],
-                None if file.path.starts_with(RUNTIME) => &path[..],
-                None => continue,
-            };
-            for old in former.iter().filter(|old| within.starts_with(old)) {
-                let (file, old) = (file.path.display(), old.join("::"));
-                problems.insert(format!(
-                    "{file}: {old} has moved; {RELEASED_PATHS} has its new path"
-                ));
-            }
-        }
-    }
-    Vec::from_iter(problems)
-}
-
-/// Reads the former paths from the modules `at_root` and `in_FOLDER`.
-fn reexported_modules(text: &str) -> Vec<Module<'_>> {
-    let (mut found, mut folder) = (Vec::new(), None);
-    for line in text.lines().map(str::trim) {
-        if let Some(name) = line.strip_prefix("pub(crate) mod ") {
-            folder = name.trim_end_matches([' ', '{']).strip_prefix("in_");
-        } else if let Some(path) = line
-            .strip_prefix("pub use ")
-            .and_then(|it| it.strip_suffix(';'))
-        {
-            let name = path.rsplit([' ', ':']).next();
-            found.push(folder.into_iter().chain(name).collect());
-        }
-    }
-    found
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -273,28 +218,5 @@ mod tests {
                 .any(|it| it.contains("entries, more than 24"))
         };
         assert_eq!([23, 24].map(with_loose_files), [false, true]);
-    }
-
-    #[test]
-    fn a_former_path_is_reported_in_any_crate() {
-        let released = "pub(crate) mod at_root {\n    pub use crate::storage::disk;\n}\n\
-                        pub(crate) mod in_net {\n    pub use crate::net::resolver as names;\n}";
-        let found = former_paths(&files(&[
-            ("runtime/src/compat/paths.rs", released),
-            ("runtime/src/core/mod.rs", "use crate::disk::DiskThread;"),
-            (
-                "runtime/src/storage/mod.rs",
-                "use crate::storage::disk;\nuse disk::DiskThread;",
-            ),
-            (
-                "ops/src/lib.rs",
-                "use zooid_runtime::net::{names::DnsResolver, resolver};",
-            ),
-            ("node/src/lib.rs", "use crate::disk::Disk;"),
-        ]));
-        assert_eq!(found.len(), 2, "{found:?}");
-        assert!(found[0].starts_with("crates/ops/src/lib.rs: net::names has moved"));
-        assert!(found[1].starts_with("crates/runtime/src/core/mod.rs: disk has moved"));
-        assert_eq!(former_paths(&[]).len(), 1);
     }
 }

@@ -7,7 +7,6 @@ mod folders;
 mod internal;
 mod manual;
 mod profiles;
-mod replaced;
 mod shared_build;
 mod text;
 
@@ -48,8 +47,6 @@ pub(crate) fn check() -> Result<Report> {
         cycles::import_cycles(&files),
         cycles::command_imports(&files),
         folders::order(&files),
-        folders::former_paths(&files),
-        replaced::lints(&files),
         text::long_files(&files),
         text::foreign_hosts(&files),
         text::machine_paths(&files),

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use clap::Args;
 use zooid_config::Config;
-use zooid_health::internal::EnsembleView;
 use zooid_health::{HealthState, ProbeFailure, Survey};
 use zooid_model::units::seconds;
 use zooid_ops::internal::add_access_details;

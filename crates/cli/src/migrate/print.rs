@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use serde::Serialize;
-use zooid_health::internal::EnsembleView;
 use zooid_health::{
     Finding, Level, MemberSample, MemberSummary, SIZES, ServerReport, Survey, worst,
 };

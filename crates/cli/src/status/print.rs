@@ -1,6 +1,6 @@
 //! Formats a verdict as one screen.
 
-use zooid_health::internal::{EnsembleView, backup_health, last_election, leader_priorities};
+use zooid_health::internal::{backup_health, last_election, leader_priorities};
 use zooid_health::{HealthState, Presence, RosterEntry, Survey, Verdict};
 use zooid_model::api::integrity::Integrity;
 
@@ -80,8 +80,6 @@ fn row(survey: &Survey, integrity: &Integrity, entry: &RosterEntry<'_>) -> [Stri
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
-
     use zooid_health::testing::{ensemble, set_metric, stop};
 
     use super::*;
@@ -91,8 +89,8 @@ mod tests {
         let mut sample = ensemble();
         stop(&mut sample, 2);
         set_metric(&mut sample, 3, "synced_followers", "1");
-        sample.members[0].address = format!("{}.example.com:2181", "zookeeper-".repeat(9));
-        let survey = Survey::new(sample);
+        zooid_health::testing::edit(&mut sample, 1, |it| it.address = format!("{}.example.com:2181", "zookeeper-".repeat(9)));
+        let survey = sample;
         let screen = text(&survey, &survey.evaluate());
         let too_wide = screen.lines().find(|line| text::width(line) > SCREEN_WIDTH);
         assert_eq!(too_wide, None, "{screen}");

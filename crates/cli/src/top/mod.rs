@@ -10,7 +10,7 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use zooid_health::activity::Activity;
-use zooid_health::internal::{EnsembleView, PolicyWait, activity_between, rankings};
+use zooid_health::internal::{PolicyWait, activity_between, rankings};
 use zooid_health::ranking::Rankings;
 use zooid_health::{HealthState, Survey};
 use zooid_ops::administrator::Administrator;

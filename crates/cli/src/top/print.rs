@@ -1,7 +1,7 @@
 //! Formats the activity of one interval as the lines of a screen.
 
 use zooid_health::activity::{Activity, MemberActivity};
-use zooid_health::internal::{EnsembleView, rankings};
+use zooid_health::internal::rankings;
 use zooid_health::ranking::{Load, Rankings};
 use zooid_health::{HealthState, Presence, RosterEntry, Survey, WHITELIST};
 
@@ -240,8 +240,6 @@ fn stages(activity: &Activity, columns: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
-
     use zooid_health::testing::{ensemble, set_metric, stop};
 
     use super::*;
@@ -255,10 +253,10 @@ mod tests {
             let name = format!("hot_path_requests_per_second{{path=\"{path}\",kind=\"read\"}}");
             set_metric(&mut sample, 1, &name, "5");
         }
-        let activity = Activity::between(&sample, &sample, 0.0);
+        let activity = zooid_health::internal::activity_between(&sample, &sample, 0.0);
         assert_eq!(activity.paths.len(), 50);
         for (columns, lines) in [(80, 24), (40, 10), (200, 60)] {
-            let screen = text(&Survey::new(sample.clone()), &activity, columns, lines);
+            let screen = text(&sample, &activity, columns, lines);
             assert!(screen.len() <= lines, "{screen:#?}");
             assert!(
                 screen.iter().all(|line| text::width(line) <= columns),

@@ -11,8 +11,6 @@ pub use manual::{fill_page, render_variables};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-#[doc(hidden)]
-pub use crate::compat::container::*;
 use crate::keys::registry::distance;
 use crate::os;
 use crate::parsing::rewrite::escaped;

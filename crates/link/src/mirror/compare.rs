@@ -6,8 +6,6 @@ use zooid_client::Client;
 
 use super::Target;
 use crate::change::Change;
-#[doc(hidden)]
-pub use crate::compat::mirror_compare::*;
 pub use crate::difference::{Difference, DifferenceKind};
 use crate::difference::{content_differences, walk};
 pub use crate::node::Node;

@@ -2,8 +2,6 @@
 
 use super::Target;
 use crate::change::Change;
-#[doc(hidden)]
-pub use crate::compat::mirror_digest::*;
 use crate::difference::Difference;
 use crate::fingerprints::Fingerprints;
 pub use crate::fingerprints::{Digests, Hash};

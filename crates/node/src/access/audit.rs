@@ -3,8 +3,6 @@
 
 use crate::Settings;
 use crate::access::auth::{display_user, is_credential, user_of};
-#[doc(hidden)]
-pub use crate::compat::audit::*;
 use std::net::IpAddr;
 use std::sync::Arc;
 use zooid_proto::OpCode;

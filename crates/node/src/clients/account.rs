@@ -7,8 +7,6 @@ pub(crate) mod demand;
 pub(crate) mod watches;
 
 use crate::ServerState;
-#[doc(hidden)]
-pub use crate::compat::account::*;
 pub(crate) use active::ActiveLimits;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

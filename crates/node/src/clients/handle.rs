@@ -15,8 +15,6 @@ use zooid_proto::records::Id;
 
 pub use crate::clients::account::active::MAX_IDENTITIES;
 use crate::clients::account::{ClientUsage, ExceededLimit};
-#[doc(hidden)]
-pub use crate::compat::link::*;
 use crate::metrics::cost::CostMeter;
 use crate::metrics::stages::WriteTrace;
 use crate::time::ClockReading;

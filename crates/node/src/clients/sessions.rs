@@ -9,8 +9,6 @@ use crate::clients::handle::lease::Lease;
 use crate::clients::handle::session::SessionAttachment;
 pub use crate::clients::handle::session::{Session, SessionOwner};
 use crate::clients::handle::{CloseMode, ConnHandle};
-#[doc(hidden)]
-pub use crate::compat::sessions::*;
 use crate::time::ClockReading;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};

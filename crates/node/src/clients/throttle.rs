@@ -1,8 +1,6 @@
 //! Rate-limits new connections with a token bucket and a drop probability that rises while the
 //! bucket is empty (`BlueThrottle` in Java, `zookeeper.connection_throttle_*`).
 
-#[doc(hidden)]
-pub use crate::compat::throttle::*;
 use zooid_config::ThrottleSettings;
 
 /// The connection rate limiter.

@@ -40,8 +40,6 @@ use crate::clients::handle::{CloseMode, ConnHandle, NO_OPERATION, READ_BARRIER, 
 use crate::clients::keeper::Dialect;
 use crate::clients::scheduler::READ_SLICE;
 use crate::clients::sessions::Session;
-#[doc(hidden)]
-pub use crate::compat::conn::*;
 use crate::metrics::cost::Cost;
 use crate::metrics::hottest::Sampler;
 use crate::metrics::operations::TrafficAccumulator;
@@ -88,7 +86,7 @@ impl WriteRequest {
     }
 }
 
-/// The result of one call of [`Conn::receive`].
+/// The result of one call of [`Conn::handle_input`].
 #[must_use]
 pub struct ReceiveResult {
     /// Bytes of the input that were handled.
@@ -358,7 +356,7 @@ impl Conn {
     }
 
     /// Sets whether large replies are deferred. While they are, a read with a large reply blocks
-    /// itself and all later requests: [`Conn::receive`] returns [`DriverAction::Wait`], and
+    /// itself and all later requests: [`Conn::handle_input`] returns [`DriverAction::Wait`], and
     /// [`Conn::has_deferred_reply`] returns `true`.
     pub fn set_defer_large_replies(&mut self, defer_large_replies: bool) {
         self.defer_large_replies = defer_large_replies;
@@ -371,7 +369,7 @@ impl Conn {
         self.defer_bulk_replies = defer_bulk_replies;
     }
 
-    /// Whether the last call of [`Conn::receive`] deferred a large reply. Clears the flag.
+    /// Whether the last call of [`Conn::handle_input`] deferred a large reply. Clears the flag.
     pub fn has_deferred_reply(&mut self) -> bool {
         std::mem::take(&mut self.has_deferred_reply)
     }
@@ -401,7 +399,7 @@ impl Conn {
         self.auth_request.take().map(|proof| *proof)
     }
 
-    /// Accepts a verification result. The next call of [`Conn::receive`] answers the client.
+    /// Accepts a verification result. The next call of [`Conn::handle_input`] answers the client.
     pub fn set_auth_result(&mut self, judged: AuthResult) {
         self.auth_result = Some(Box::new(judged));
     }

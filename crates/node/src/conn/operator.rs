@@ -7,7 +7,7 @@ use std::sync::Arc;
 use zooid_proto::OpCode;
 
 impl Conn {
-    /// The xid of [`Conn::close_other_session`]. A learner matches commits by session and xid, so it
+    /// The xid of [`Conn::end_other_session`]. A learner matches commits by session and xid, so it
     /// is one that no client uses.
     pub const OPERATOR_XID: i32 = i32::MIN + 2;
 

@@ -44,7 +44,7 @@ const BACKLOGS_PER_TIMEOUT: i64 = 8;
 /// The scheduling state of one connection.
 #[derive(Default)]
 pub(super) struct Pacing {
-    /// Between calls of [`Conn::receive`], only a delayed request has a ticket.
+    /// Between calls of [`Conn::handle_input`], only a delayed request has a ticket.
     read_ticket: Option<Ticket>,
     write_ticket: Option<Ticket>,
     /// The cost of the most expensive recent slice of reads. It halves with each later one.
@@ -353,7 +353,7 @@ impl Conn {
         self.end_delay(now);
     }
 
-    /// Ends a call of [`Conn::receive`].
+    /// Ends a call of [`Conn::handle_input`].
     #[inline]
     pub(super) fn end_slice(&mut self, next: &DriverAction, batch: &ReceiveContext<'_>) {
         let pacing = &mut self.pacing;

@@ -24,7 +24,7 @@ pub(super) struct ReadBatch {
 }
 
 impl Conn {
-    /// Logs a warning if the reads that [`Conn::receive`] answered were slow. `input` and `begun`
+    /// Logs a warning if the reads that [`Conn::handle_input`] answered were slow. `input` and `begun`
     /// are the arguments of that call. `now_ms` returns the monotonic time, and is called only if
     /// the warning is enabled.
     #[inline]

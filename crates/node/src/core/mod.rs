@@ -23,8 +23,6 @@ pub(crate) use learner::LeaderRequest;
 
 use crate::clients::handle::ConnHandle;
 use crate::clients::sessions::SessionExpiryQueue;
-#[doc(hidden)]
-pub use crate::compat::core::*;
 use crate::conn::{Request, Submission, SubmissionKind};
 use crate::metrics::cost::Cost;
 pub use crate::persistence::append::LogAppend;

@@ -145,8 +145,6 @@ pub struct CostMeter {
     rate_limits: Mutex<Vec<Arc<RateLimit>>>,
     /// Spares the connection the lock of `rate_limits`.
     has_new_rate_limits: AtomicBool,
-    /// Only `compat` uses this: the xid and the window share of each released `CoreRequest`, in order.
-    pub(crate) detached_shares: Mutex<VecDeque<(i32, Cost)>>,
 }
 
 impl CostMeter {

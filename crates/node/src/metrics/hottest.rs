@@ -1,8 +1,6 @@
 //! Tracks the busiest paths and clients in bounded memory with the Space-Saving algorithm. Requests
 //! are sampled to keep the cost low on a busy server.
 
-#[doc(hidden)]
-pub use crate::compat::hottest::*;
 use crate::metrics::windows::Windows;
 use std::hash::BuildHasher;
 use std::net::{IpAddr, Ipv6Addr};

@@ -1,8 +1,6 @@
 //! Metrics per namespace, the first component of a path: bytes read, bytes written and quota
 //! violations.
 
-#[doc(hidden)]
-pub use crate::compat::namespaces::*;
 use crate::metrics::summary::{Summary, SummaryView};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

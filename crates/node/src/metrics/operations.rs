@@ -1,7 +1,5 @@
 //! Counts requests and their bytes per operation.
 
-#[doc(hidden)]
-pub use crate::compat::operations::*;
 use std::sync::atomic::{AtomicU64, Ordering};
 use zooid_proto::OpCode;
 

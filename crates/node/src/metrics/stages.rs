@@ -1,8 +1,6 @@
 //! Latency histograms for whole requests and for each stage of a write. The disk stage is measured
 //! for every transaction, and everything else for weighted samples.
 
-#[doc(hidden)]
-pub use crate::compat::stages::*;
 use crate::metrics::hottest::Access;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};

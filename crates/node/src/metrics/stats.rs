@@ -2,8 +2,6 @@
 //! between workers, and readers sum the stripes. Values that few threads record go into a
 //! [`Summary`].
 
-#[doc(hidden)]
-pub use crate::compat::stats::*;
 use crate::metrics::hottest::{HotspotTracker, Sampler};
 use crate::metrics::namespaces::NamespaceMetrics;
 use crate::metrics::operations::OperationMetrics;

@@ -12,8 +12,6 @@ pub(crate) mod space;
 
 use crate::clients::handle::CloseMode;
 use crate::clients::handle::close_cause::CloseCause;
-#[doc(hidden)]
-pub use crate::compat::disk::*;
 use crate::persistence::append::LogAppend;
 use crate::persistence::expected_files::{Inventory, RecorderMode};
 use crate::persistence::log::Log;

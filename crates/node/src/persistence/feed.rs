@@ -11,8 +11,6 @@ pub(crate) mod boundary;
 mod reader;
 
 use crate::clients::handle::ConnWaker;
-#[doc(hidden)]
-pub use crate::compat::feed::*;
 use crate::persistence::append::LogAppend;
 use parking_lot::Mutex;
 pub use reader::{CommitFeedReader, committed};

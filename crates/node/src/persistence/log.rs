@@ -1,8 +1,6 @@
 //! Group commit for the transaction log: batch, write, sync, and only then acknowledge. The caller
 //! provides the thread that blocks on the disk.
 
-#[doc(hidden)]
-pub use crate::compat::log::*;
 use crate::persistence::append::LogAppend;
 use crate::persistence::backlog::LogBacklog;
 use std::sync::Arc;

@@ -4,8 +4,6 @@ pub(crate) mod loader;
 pub(crate) mod selection;
 
 use crate::Settings;
-#[doc(hidden)]
-pub use crate::compat::recover::*;
 use crate::persistence::continuity::{Continuity, last_change, operations};
 use crate::state::shared::DigestLog;
 use loader::SnapshotLoader;

@@ -4,8 +4,6 @@
 pub(crate) mod guarded;
 
 use crate::Settings;
-#[doc(hidden)]
-pub use crate::compat::transfer::*;
 use crate::persistence::ancestry::StateOutline;
 use crate::persistence::recover::Recovery;
 use crate::state::shared::ServerState;

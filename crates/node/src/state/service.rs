@@ -1,7 +1,5 @@
 //! The serving mode: which requests a server accepts, and which server prepares their transactions.
 
-#[doc(hidden)]
-pub use crate::compat::service::*;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 /// The serving mode of a server.

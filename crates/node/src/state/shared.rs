@@ -16,8 +16,6 @@ use crate::clients::scheduler::Scheduler;
 use crate::clients::sessions::Sessions;
 use crate::clients::sessions::events::SessionEvents;
 use crate::clients::throttle::ConnectionThrottle;
-#[doc(hidden)]
-pub use crate::compat::shared::*;
 use crate::metrics::ensemble_stats::EnsembleStats;
 use crate::metrics::ranking::Rankings;
 use crate::metrics::stats::{Stats, Summary};
@@ -31,7 +29,6 @@ use crate::state::service::{AtomicServingState, ServingMode, ServingState};
 use crate::time::ClockReading;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use std::any::Any;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -52,7 +49,7 @@ const WATCHES_PER_LOCK: usize = 128;
 /// The lock order is tree, watches, links, and finally a mailbox.
 pub struct ServerState {
     /// The settings at startup. Read reloadable ones through [`ServerState::settings()`].
-    pub settings: Settings,
+    settings: Settings,
     /// The configuration of the last reload.
     pub live_config: LiveConfig,
     /// The data tree. Only the core applies transactions to it.
@@ -115,13 +112,8 @@ pub struct ServerState {
     pub availability_zone: OnceLock<String>,
     /// What is known about the origin and completeness of the data.
     pub provenance: ProvenanceSlot,
-    /// The private state of the runtime, which this crate never reads.
-    pub(crate) runtime: OnceLock<Box<dyn Any + Send + Sync>>,
     /// See [`ServerState::enable_linearizable_reads`].
     linearizable_reads: AtomicBool,
-    /// Carries `DiskJob::keeps_tree` between the released `Member::poll` and `Disk::enqueue`, whose
-    /// signatures have no room for it. Nothing else uses it.
-    pub(crate) truncation_keeps_tree: AtomicBool,
     /// Incremented when the tree is replaced, so that incremental readers can detect it.
     generation: AtomicU64,
     /// Held for reading while a snapshot gets its final name. Replacing the tree waits for it, so
@@ -137,6 +129,13 @@ pub struct ServerState {
 }
 
 impl ServerState {
+    /// Returns the current settings.
+    #[inline]
+    pub fn settings(&self) -> &Settings {
+        let reloaded = self.live_config.get();
+        reloaded.map_or(&self.settings, |config| &config.settings)
+    }
+
     /// Creates the shared state for a recovered tree.
     pub fn new(settings: Settings, tree: Tree, now: ClockReading) -> ServerState {
         let sessions = Sessions::new(settings.server_id, settings.tick_time_ms, now);
@@ -169,10 +168,8 @@ impl ServerState {
             auditor: OnceLock::new(),
             availability_zone: OnceLock::new(),
             provenance: ProvenanceSlot::default(),
-            runtime: OnceLock::new(),
             leader_priority: Default::default(),
             linearizable_reads: AtomicBool::new(false),
-            truncation_keeps_tree: AtomicBool::new(false),
             client_limits: Arc::new(ActiveLimits::new(&settings.client_limits)),
             settings,
             live_config: LiveConfig::default(),

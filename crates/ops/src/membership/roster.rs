@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use zooid_config::{Member, Membership, Role};
-use zooid_health::internal::{EnsembleView, backup_of};
+use zooid_health::internal::backup_of;
 use zooid_health::{Presence, ProbeFailure};
 use zooid_runtime::control::membership::{GetMembership, MembershipState};
 use zooid_runtime::internal::highest_id;

@@ -1,6 +1,6 @@
 //! Compares the members' access rules with those that Apache ZooKeeper would have.
 
-use zooid_health::internal::{AccessReport, EnsembleView, access_of, merge};
+use zooid_health::internal::{AccessReport, access_of, merge};
 use zooid_health::{Finding, Level, Survey};
 
 /// Warns if Java has ignored a policy that the first Zooid member will apply again.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zooid_health::internal::{EnsembleView, refused_words, rolling_checks};
+use zooid_health::internal::{refused_words, rolling_checks};
 use zooid_health::{Finding, Level, MemberSample, ServerImplementation, Survey};
 use zooid_node::auth::{SUPER, Scheme};
 use zooid_node::capacity::memory_for_tree;
@@ -300,10 +300,7 @@ fn clients(ensemble: &Survey, findings: &mut Vec<Finding>) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
-
     use super::*;
-    use crate::migrate::compat::{Inspection, assess, obstacles};
     use crate::migrate::{AclScanReport, SettingIssue};
     use zooid_health::testing::{at, change, one_blocker, set_metric, stop};
     use zooid_health::{Clients, FourLetterReply, Version, worst};
@@ -434,7 +431,7 @@ mod tests {
     #[test]
     fn a_quorum_that_depends_on_one_member_is_a_risk() {
         let mut inspection = healthy();
-        inspection.ensemble.members.remove(1);
+        zooid_health::testing::omit(&mut inspection.ensemble, 2);
         inspection.ensemble.membership = zooid_config::Membership::parse(
             "server.1=a:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n",
             true,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use zooid_config::{ConfigSources, SettingDifference, SettingImpact, examine};
-use zooid_health::internal::EnsembleView;
 use zooid_health::{Finding, Level, Survey, Version, merge_findings};
 use zooid_probe::Prober;
 use zooid_proto::members::Member;

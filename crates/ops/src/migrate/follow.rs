@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use zooid_health::internal::{EnsembleView, rolling_checks, unexplained_failure};
+use zooid_health::internal::{rolling_checks, unexplained_failure};
 use zooid_health::{Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey, worst};
 use zooid_probe::internal::resample;
 use zooid_probe::{ProbeDepth, Prober, hosts};

@@ -1,6 +1,5 @@
 //! Collects the facts that a migration depends on.
 
-use zooid_health::internal::EnsembleView;
 use zooid_health::{Finding, Survey};
 use zooid_probe::internal::resample;
 use zooid_probe::{ProbeDepth, Prober};

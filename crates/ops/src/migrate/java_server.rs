@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use tokio::task::{JoinSet, spawn_blocking};
 use zooid_config::JavaSettings;
-use zooid_health::internal::EnsembleView;
 use zooid_health::{MemberSample, ServerImplementation, ServerReport, Survey};
 use zooid_probe::Prober;
 use zooid_runtime::platform::{self, ListeningProcess};

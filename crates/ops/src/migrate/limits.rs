@@ -2,7 +2,6 @@
 
 use zooid_config::internal::parse_extensions;
 use zooid_config::{Config, ConfigSources, examine};
-use zooid_health::internal::EnsembleView;
 use zooid_health::{Finding, Level, ServerImplementation, ServerReport, Survey};
 use zooid_node::internal::required_watch_bytes;
 use zooid_tree::Tree;
@@ -143,20 +142,15 @@ pub(super) fn tree_bytes(ensemble: &Survey) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
     use super::*;
-    use zooid_health::EnsembleSample;
     use zooid_health::testing::{at, ensemble, set_metric};
 
-    fn findings(sample: &EnsembleSample, text: &str, level: Level) -> Vec<String> {
+    fn findings(sample: &Survey, text: &str, level: Level) -> Vec<String> {
         let sources = ConfigSources {
             text: Some(format!("dataDir=/data\nclientPort=2181\n{text}").into_bytes()),
             ..ConfigSources::default()
         };
-        at(
-            &compare(&Survey::new(sample.clone()), Some(&sources)),
-            level,
-        )
+        at(&compare(&sample, Some(&sources)), level)
     }
 
     #[test]
@@ -175,10 +169,7 @@ mod tests {
         }
         assert_eq!(findings(&sample, "", Level::Ok).len(), 1);
         assert_eq!(findings(&sample, "tickTime=few", Level::Ok), [""; 0]);
-        assert_eq!(
-            at(&compare(&Survey::new(sample.clone()), None), Level::Ok),
-            [""; 0]
-        );
+        assert_eq!(at(&compare(&sample, None), Level::Ok), [""; 0]);
     }
 
     #[test]

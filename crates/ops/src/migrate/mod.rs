@@ -7,7 +7,6 @@ mod access;
 mod acls;
 pub(crate) mod assess;
 pub(crate) mod comparison;
-mod compat;
 mod follow;
 pub(crate) mod health;
 pub(crate) mod inspection;
@@ -22,10 +21,6 @@ use zooid_health::ServerImplementation;
 
 pub use acls::{AclScanOptions, AclScanReport};
 pub use comparison::{ConfigAddition, SettingsComparison};
-#[allow(clippy::disallowed_types)]
-pub use compat::{
-    Inspection, assess, check_health, check_max_buffer, obstacles, require_serving_member, steps,
-};
 pub use follow::{
     CommandTemplates, MigrationEvent, MigrationOptions, MigrationStopReason, ServiceAction, follow,
 };

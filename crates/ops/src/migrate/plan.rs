@@ -1,6 +1,6 @@
 //! Orders the replacement of members.
 
-use zooid_health::internal::EnsembleView;
+use zooid_health::Survey;
 use zooid_health::{MemberSample, ServerReport};
 
 use super::Target;
@@ -18,7 +18,7 @@ pub struct Step<'e> {
 
 /// Returns the remaining steps: observers, then followers by increasing connection count, then the
 /// leader. `first` holds the server IDs of followers to move ahead of the others.
-pub fn steps<'e>(observed: &'e impl EnsembleView, to: Target, first: &[i64]) -> Vec<Step<'e>> {
+pub fn steps<'e>(observed: &'e Survey, to: Target, first: &[i64]) -> Vec<Step<'e>> {
     let mut steps: Vec<(_, Step<'e>)> = observed
         .serving()
         .filter(|(_, report)| !to.is(&report.kind))
@@ -55,7 +55,7 @@ mod tests {
     use zooid_health::ServerImplementation;
     use zooid_health::testing::{change, ensemble, stop};
 
-    fn order(observed: &impl EnsembleView, to: Target, first: &[i64]) -> Vec<i64> {
+    fn order(observed: &Survey, to: Target, first: &[i64]) -> Vec<i64> {
         steps(observed, to, first)
             .iter()
             .map(|step| step.member.id.unwrap())

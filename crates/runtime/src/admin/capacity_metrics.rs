@@ -13,7 +13,7 @@ pub(super) fn tree_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 }
 
 pub(super) fn memory_uses(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    let measured = *at.server.runtime().memory.lock();
+    let measured = *at.server.memory.lock();
     let uses = measured.into_iter().flat_map(|it| it.uses);
     let sample = |(name, bytes): (&str, u64)| {
         Sample::new("", vec![("use", name.to_owned().into())], bytes as f64)

@@ -1,7 +1,5 @@
 //! Collects the reports of this server and of the other members, for `zooid-health` to evaluate.
 
-mod compat;
-
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -21,7 +19,6 @@ use zooid_zab::Role;
 use crate::admin::peer_queries::{CandidateAddress, candidate_addresses};
 use crate::admin::{data_metrics, health_metrics, member, mntr, self_report};
 use crate::state::{MemberState, Server};
-pub use compat::{observe_peers, sample};
 
 /// The limit for all queries to one member.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -52,8 +52,6 @@ pub enum CommandEffect {
     Restore,
 }
 
-#[doc(hidden)]
-pub use crate::compat::admin_commands::*;
 use CommandEffect::{Changes, Reads, Restore, Snapshot};
 use ServingRequirement::{Needed, NeededByHttp, NotNeeded};
 

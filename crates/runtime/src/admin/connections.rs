@@ -3,8 +3,6 @@
 use crate::admin::context::CommandContext;
 use crate::admin::listing::path_filter;
 use crate::admin::value::{Fields, Value, fields};
-#[doc(hidden)]
-pub use crate::compat::admin_connections::*;
 use crate::state::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
 //! Defines the input of an admin command.
 
-#[doc(hidden)]
-pub use crate::compat::admin_ask::*;
 use crate::state::Server;
 use zooid_node::{ClockReading, ConnId};
 

@@ -7,8 +7,6 @@ use crate::admin::java;
 pub use crate::admin::mntr::dump;
 use crate::admin::subtree_usage::UsageReport;
 use crate::admin::value::{Fields, Value};
-#[doc(hidden)]
-pub use crate::compat::admin_metrics::*;
 use crate::security::visibility::ReadPermissions;
 use crate::state::{MemberState, Server};
 use parking_lot::RwLock;

@@ -53,6 +53,3 @@ pub mod zooid_metrics;
 
 #[cfg(test)]
 mod testing;
-
-#[doc(hidden)]
-pub use crate::compat::paths::in_admin::*;

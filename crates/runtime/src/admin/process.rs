@@ -3,8 +3,6 @@
 
 use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample};
 use crate::admin::metrics::{MetricsSnapshot, files_allowed, open_files};
-#[doc(hidden)]
-pub use crate::compat::admin_process::*;
 use crate::platform;
 use crate::resources::memory_limit;
 

@@ -6,8 +6,6 @@ pub use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, 
 use crate::admin::metrics::{METRICS, Metric, MetricSource, MetricsSnapshot};
 use crate::admin::value::{Fields, Value};
 use crate::admin::{process, zooid_metrics};
-#[doc(hidden)]
-pub use crate::compat::admin_prometheus::*;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

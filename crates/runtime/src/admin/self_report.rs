@@ -179,10 +179,7 @@ pub(crate) fn is_uninitialised(server: &Server) -> bool {
 }
 
 fn access(server: &Server, is_administrator: bool) -> AccessReport {
-    let (state, summary) = (
-        policy_state(&server.shared),
-        server.runtime().access.read().clone(),
-    );
+    let (state, summary) = (policy_state(&server.shared), server.access.read().clone());
     // A program that cannot reload has no summary, and reports a conflict unless its files include the policy.
     let version =
         (summary.as_ref()).map_or_else(|| state.current().version, |it| it.report.version);

@@ -29,7 +29,7 @@ fn collect(at: &MetricsSnapshot<'_>) -> UsageReport {
     add_quotas(at, &mut report);
     let uncounted = report.listed.iter().filter(|(_, it)| it.nodes.is_none());
     let paths = uncounted.map(|(path, _)| path.clone()).collect();
-    for (path, size) in at.server.runtime().subtree_sizes.get(shared, paths) {
+    for (path, size) in at.server.subtree_sizes.get(shared, paths) {
         if let Some(usage) = report.listed.get_mut(&path) {
             usage.nodes.get_or_insert(size.nodes as f64);
             usage.bytes.get_or_insert(size.bytes as f64);

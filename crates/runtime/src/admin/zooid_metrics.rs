@@ -9,8 +9,6 @@ use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::ranking_metrics::{self as ranking, COST, DELAY, GROWTH};
 use crate::admin::sequences;
 use crate::admin::subtree_metrics as subtrees;
-#[doc(hidden)]
-pub use crate::compat::admin_own::*;
 use crate::net::tls_accept::max_handshakes;
 use crate::resources::descriptors;
 use crate::state::backup_metrics::BackupMetricsSnapshot;
@@ -237,7 +235,7 @@ fn clients(at: &MetricsSnapshot<'_>, value: fn(&Hotspot<std::net::IpAddr>) -> f6
 }
 
 fn access(at: &MetricsSnapshot<'_>, value: fn(&AccessReport) -> u32) -> Vec<Sample> {
-    let summary = at.server.runtime().access.read().clone();
+    let summary = at.server.access.read().clone();
     Vec::from_iter(summary.map(|it| Sample::new("", Vec::new(), f64::from(value(&it.report)))))
 }
 
@@ -256,7 +254,7 @@ fn subtree_acl_denials(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 
 fn policy_fault(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let state = internal::policy_state(&at.server.shared);
-    let summary = at.server.runtime().access.read().clone();
+    let summary = at.server.access.read().clone();
     let ignores_file =
         summary.is_some_and(|it| !it.report.stricter.is_empty() || it.report.users_error.is_some());
     let has_fault = state.invalid().or(state.conflict()).is_some() || ignores_file;

@@ -22,8 +22,6 @@ mod snapshots;
 
 pub use crate::state::backup_metrics::{BackupMetrics, BackupMetricsSnapshot};
 
-#[doc(hidden)]
-pub use crate::compat::backup::*;
 use crate::state::Server;
 use host::{ServerHost, Transfers};
 use log_retention::LogRetentionHold;

@@ -6,8 +6,6 @@ mod port_moves;
 
 use crate::admin;
 use crate::clients::keeper_stream::StreamFormat;
-#[doc(hidden)]
-pub use crate::compat::net_clients::*;
 use crate::control;
 use crate::net::connection_limits::{Admission, ConnectionLimiter, PortSecurity};
 use crate::net::filtered_socket::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
@@ -197,7 +195,7 @@ async fn move_port(
         }
     };
     match is_secure {
-        true => *server.runtime().tls_address.write() = listener.local_addr(),
+        true => *server.tls_address.write() = listener.local_addr(),
         false => *server.client_address.write() = listener.local_addr(),
     }
     admin_token::publish(server);

@@ -139,7 +139,7 @@ impl Operation for FinishReload {
         .await?;
         // The step has also tried to save the policy in `dataDir`. The change is in force even if that failed, but after a
         // rollback to an earlier release that ignores the policy, the member would start from those outdated files.
-        let summary = server.runtime().access.read().clone().unwrap_or_default();
+        let summary = server.access.read().clone().unwrap_or_default();
         match &summary.report.save_error {
             Some(why) => Err(format!(
                 "it has the change, but would lose it in a rollback: {why}"
@@ -175,7 +175,7 @@ impl Operation for ListUsers {
         // The list must include a recent change of the password file.
         refresh(server).await?;
         // A successful refresh has published a summary, so the empty default is never used.
-        let summary = server.runtime().access.read().clone().unwrap_or_default();
+        let summary = server.access.read().clone().unwrap_or_default();
         let users = summary.users.iter();
         Ok(users
             .map(|(name, source)| (name.clone(), source.to_string()))

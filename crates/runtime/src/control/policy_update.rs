@@ -281,7 +281,7 @@ impl PolicyUpdate {
 fn user_lines(server: &Server, policy: &Policy, name: &str) -> Result<String, String> {
     // The summary caches where each user is defined, and `sources` has the member's password files and overrides. An embedding
     // program that cannot reload has neither, so every user is unknown there.
-    let summary = server.runtime().access.read().clone().unwrap_or_default();
+    let summary = server.access.read().clone().unwrap_or_default();
     let sources = policy_state(&server.shared).sources();
     let is_jaas_user = (summary.users.get(name)).is_some_and(|source| source.is_in_jaas());
     if is_jaas_user {

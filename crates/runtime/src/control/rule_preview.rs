@@ -127,7 +127,7 @@ impl Operation for PreviewSubtreeAcls {
             }
             yield_now().await;
         }
-        for stream in server.runtime().open_streams.all() {
+        for stream in server.open_streams.all() {
             if let Some(mut losses) = change.client(settings, &stream.ids) {
                 (stream.prefixes.iter()).for_each(|prefix| losses.add(Holding::Stream, prefix));
                 report(losses, &stream.ids, stream.peer, None);
@@ -141,7 +141,7 @@ impl Operation for PreviewSubtreeAcls {
 /// A new standby has SASL, but neither users nor Kerberos.
 fn unmatchable(server: &Server, id: &Id<'_>) -> Option<String> {
     explain_unmatchable(server.shared.settings(), id).or_else(|| {
-        let access = server.runtime().access.read().clone()?;
+        let access = server.access.read().clone()?;
         (id.scheme() == "sasl" && access.users.is_empty() && !access.has_kerberos).then(|| {
             format!(
                 "no client can match sasl:{}: the ensemble has no users; run `zooid user add`",

@@ -2,8 +2,6 @@
 
 pub(crate) mod wake;
 
-#[doc(hidden)]
-pub use crate::compat::core::*;
 use crate::core::wake::WakeQueue;
 use crate::platform::clock::Clock;
 use crate::state::error::StartError;
@@ -30,9 +28,9 @@ const MAX_BUSY: Duration = Duration::from_micros(500);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state machine that the event loop drives.
-pub(crate) trait StateMachine<R = Submission>: Send {
+pub(crate) trait StateMachine: Send {
     /// Handles a submission from a connection.
-    fn submit(&mut self, submit: R, now: ClockReading);
+    fn submit(&mut self, submit: Submission, now: ClockReading);
 
     /// Reports that this disk operation and all earlier ones are complete. `emptied` is set if a
     /// truncation had no data from which to rebuild the earlier state.
@@ -63,9 +61,9 @@ pub(crate) trait StateMachine<R = Submission>: Send {
 }
 
 /// Runs an engine until it is stopped or fails.
-pub(crate) async fn drive<R>(
-    mut engine: impl StateMachine<R>,
-    mut inputs: UnboundedReceiver<CoreMessage<R>>,
+pub(crate) async fn drive(
+    mut engine: impl StateMachine,
+    mut inputs: UnboundedReceiver<CoreMessage>,
     clock: Clock,
 ) -> Result<(), StartError> {
     let mut batch = Vec::with_capacity(MAX_INPUTS_PER_ITERATION);
@@ -140,11 +138,11 @@ pub(crate) async fn drive<R>(
 ///
 /// Tokio runs a woken task next. Each connection would therefore get a turn of its own, with its own
 /// writes to the other members. A disk completion is never delayed, because replies wait for it.
-async fn gather_requests<R>(
-    inputs: &mut UnboundedReceiver<CoreMessage<R>>,
-    batch: &mut Vec<CoreMessage<R>>,
+async fn gather_requests(
+    inputs: &mut UnboundedReceiver<CoreMessage>,
+    batch: &mut Vec<CoreMessage>,
 ) {
-    let is_request = |input: &CoreMessage<R>| matches!(input, CoreMessage::Submit(_));
+    let is_request = |input: &CoreMessage| matches!(input, CoreMessage::Submit(_));
     if batch.is_empty() || !batch.iter().all(is_request) {
         return;
     }

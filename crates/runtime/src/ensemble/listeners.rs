@@ -2,8 +2,6 @@
 
 use super::loopback;
 use super::peer_network::PeerNetwork;
-#[doc(hidden)]
-pub use crate::compat::ensemble_members::*;
 use crate::net::listen::{BoundPort, RejectingListener, listen, normalise_host};
 use crate::state::error::StartError;
 use crate::tasks::inbox::{ListenAddress, MemberInput};

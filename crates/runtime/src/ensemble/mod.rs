@@ -20,8 +20,6 @@ pub mod unreachable_peers;
 pub mod warning_limiter;
 mod watchdog;
 
-#[doc(hidden)]
-pub use crate::compat::{ensemble::*, paths::in_ensemble::*};
 use crate::core::wake::WakeQueue;
 use crate::core::{MAX_INPUTS_PER_ITERATION, StateMachine};
 use crate::platform::clock::Clock;

@@ -3,8 +3,6 @@
 
 use super::invitations::Invitations;
 use super::sasl::{self, AcceptorFactory, DetectedProtocol, InitiatorFactory};
-#[doc(hidden)]
-pub use crate::compat::ensemble_entrance::*;
 use crate::net::filtered_socket::{ConnectionDirection, FilterFactory, FilteredSocket};
 use crate::net::foreign_protocols;
 use crate::state::error::StartError;

@@ -5,8 +5,6 @@
 use super::outsiders;
 use super::peer_auth::{Caller, PeerAuthenticator, PendingHandshakes, RejectionReason};
 use super::send_queue::{SendQueue, WRITE_BATCH_BYTES};
-#[doc(hidden)]
-pub use crate::compat::ensemble_net::*;
 use crate::net::filtered_socket::{ConnectionDirection, FilteredSocket, ReadHalf, WriteHalf};
 use crate::net::listen::Listener;
 use crate::net::resolver::DnsResolver;

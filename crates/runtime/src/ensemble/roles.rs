@@ -1,8 +1,6 @@
 //! Records a member's role history, which shows who led when and how long there was no leader.
 
 use super::elections::ElectionLog;
-#[doc(hidden)]
-pub use crate::compat::ensemble_roles::*;
 use std::collections::VecDeque;
 use zooid_node::ClockReading;
 use zooid_zab::{ElectionCause, Role};

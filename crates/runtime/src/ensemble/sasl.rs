@@ -4,8 +4,6 @@
 //! Packets have no length prefix. Each consists of a magic number that starts no other first
 //! packet, a status and a token (`QuorumAuth`, `QuorumAuthPacket`).
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_sasl::*;
 use crate::net::filtered_socket::FilteredSocket;
 use bytes::{Buf, BytesMut};
 use std::sync::Arc;

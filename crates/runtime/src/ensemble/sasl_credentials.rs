@@ -3,8 +3,6 @@
 
 use super::peer_auth::QuorumSasl;
 use super::sasl::{AcceptorFactory, InitiatorFactory};
-#[doc(hidden)]
-pub use crate::compat::ensemble_logins::*;
 use crate::platform::file_stamp::{FileStamp, stamp};
 use crate::security::logins::unusable_member_keys;
 use crate::state::error::StartError;

@@ -4,8 +4,6 @@
 //! begin, once a minute while they last and once on recovery. A rejected peer is logged immediately
 //! and then once a minute.
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_unreached::*;
 use crate::tasks::inbox::DialError;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

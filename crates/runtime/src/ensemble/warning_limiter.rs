@@ -3,8 +3,6 @@
 //! program that connects a thousand times thus produces a few lines and does not hide warnings
 //! about members.
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_remarks::*;
 use crate::net::foreign_protocols;
 use std::collections::BTreeMap;
 use zooid_proto::words::is_word;

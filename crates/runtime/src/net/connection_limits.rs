@@ -1,7 +1,5 @@
 //! Enforces the limits on client connections.
 
-#[doc(hidden)]
-pub use crate::compat::net_places::*;
 use crate::net::filtered_socket::FilteredSocket;
 pub use crate::net::rejection_log::RejectionLogLimiter;
 use crate::resources::descriptors::{self, RESERVED_CONNECTIONS};

@@ -1,8 +1,6 @@
 //! Provides a connection's byte stream, hiding the socket and its optional [`Filter`], such as TLS,
 //! from the protocol layer.
 
-#[doc(hidden)]
-pub use crate::compat::net_wire::*;
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use socket2::SockRef;

@@ -1,7 +1,5 @@
 //! Limits client TLS handshakes in flight and counts their outcomes.
 
-#[doc(hidden)]
-pub use crate::compat::net_handshakes::*;
 use crate::net::rejection_log::RejectionLogLimiter;
 use parking_lot::Mutex;
 use std::collections::HashMap;

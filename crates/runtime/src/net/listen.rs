@@ -3,8 +3,6 @@
 //! Binding and accepting are separate steps, so that startup can reserve its ports before it
 //! touches any data.
 
-#[doc(hidden)]
-pub use crate::compat::net_listen::*;
 use crate::net::during_load::EarlyConnections;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::future::poll_fn;

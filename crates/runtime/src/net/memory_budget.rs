@@ -8,8 +8,6 @@
 //! that blocks on something else, such as an event that its client does not read, must therefore
 //! call [`ConnectionBudget::leave_line`] and queue again later.
 
-#[doc(hidden)]
-pub use crate::compat::net_room::*;
 use crate::resources::memory_limit;
 use std::collections::VecDeque;
 use std::future::{Future, pending};
@@ -220,7 +218,6 @@ impl MemoryBudget {
 pub struct ConnectionBudget<'r> {
     pub(crate) budget: &'r MemoryBudget,
     pub(crate) waits: Option<Pin<Box<dyn Future<Output = MemoryPermit<'r>> + Send + 'r>>>,
-    pub(crate) keepalive: crate::compat::fields::Keepalive,
     pub(crate) reply: Option<MutexGuard<'r, ()>>,
     /// The permits of unanswered large requests, each with the connection's write count up to that
     /// request.
@@ -243,7 +240,6 @@ impl<'r> ConnectionBudget<'r> {
         ConnectionBudget {
             budget,
             waits: None,
-            keepalive: crate::compat::fields::Keepalive::new(),
             reply: None,
             requests: VecDeque::new(),
             partial_request: None,

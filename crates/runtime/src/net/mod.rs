@@ -12,6 +12,3 @@ pub mod memory_budget;
 pub mod rejection_log;
 pub mod resolver;
 pub mod tls_accept;
-
-#[doc(hidden)]
-pub use crate::compat::paths::in_net::*;

@@ -1,7 +1,5 @@
 //! Rate-limits log lines about rejected connections.
 
-#[doc(hidden)]
-pub use crate::compat::net_refusals::*;
 use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::time::Instant;

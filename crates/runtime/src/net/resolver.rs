@@ -1,8 +1,6 @@
 //! Resolves and connects to other members. The last successful result for each name is cached, so
 //! that members can connect while DNS is slow or unavailable.
 
-#[doc(hidden)]
-pub use crate::compat::net_names::*;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;

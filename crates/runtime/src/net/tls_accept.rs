@@ -1,7 +1,5 @@
 //! Detects whether a new client connection uses TLS and performs its handshake.
 
-#[doc(hidden)]
-pub use crate::compat::net_greet::*;
 use crate::net::connection_limits::PortSecurity;
 use crate::net::filtered_socket::{ConnectionDirection, FilteredSocket};
 use crate::net::foreign_protocols;

@@ -1,7 +1,5 @@
 //! Raises the file descriptor limit and divides it between clients and the server's own needs.
 
-#[doc(hidden)]
-pub use crate::compat::descriptors::*;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use tokio::signal::unix::SignalKind;
 use zooid_http::MAX_CONNECTIONS;

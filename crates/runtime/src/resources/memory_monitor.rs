@@ -5,8 +5,8 @@
 
 use crate::platform;
 use crate::resources::memory_limit::MEMORY_RELEASE;
+use crate::state::MeasuredMemory;
 use crate::state::Server;
-use crate::state::runtime_state::MeasuredMemory;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -164,7 +164,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         if server.extensions().max_tree_bytes == Some(0) {
             set_measured_memory(&server.shared, u64::MAX, u64::MAX, u64::MAX, false);
             server.room.set_measured(i64::MAX, false);
-            *server.runtime().memory.lock() = None;
+            *server.memory.lock() = None;
             return Some(i64::MAX);
         }
         if self.limit_read_at.elapsed() >= LIMIT_INTERVAL {
@@ -179,7 +179,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         }
         // A member that synchronises holds a tree or a log that no estimate includes yet.
         if was_running && server.shared.is_running() {
-            *server.runtime().memory.lock() = Some(usage.report());
+            *server.memory.lock() = Some(usage.report());
             // Stalled readers go before any write is refused for their sake.
             server
                 .room

@@ -1,7 +1,5 @@
 //! Authenticates clients with SASL and reloads the credential files when they change.
 
-#[doc(hidden)]
-pub use crate::compat::logins::*;
 pub use crate::platform::file_stamp::{FileStamp, stamp};
 use crate::security::certificates::leave_no_core_dumps;
 use crate::state::error::StartError;

@@ -7,6 +7,3 @@ pub(crate) mod file_modes;
 pub mod logins;
 pub(crate) mod open_streams;
 pub mod visibility;
-
-#[doc(hidden)]
-pub use crate::compat::paths::in_security::*;

@@ -43,7 +43,7 @@ pub(crate) fn start(server: &Arc<Server>) {
         availability: Availability::new(server.clock.now()).into(),
         recorder: Arc::new(Recorder::new(server).into()),
     };
-    if server.runtime().session_history.set(history).is_ok() {
+    if server.session_history.set(history).is_ok() {
         tokio::spawn(run(Arc::downgrade(server)));
     }
 }
@@ -51,7 +51,7 @@ pub(crate) fn start(server: &Arc<Server>) {
 /// It runs on the workers that serve the clients, so its own delays are theirs.
 async fn run(server: Weak<Server>) {
     while let Some(server) = server.upgrade() {
-        if let Some(history) = server.runtime().session_history.get() {
+        if let Some(history) = server.session_history.get() {
             history.sample(&server);
             // The write is not awaited: a slow disk must not look like a stall.
             if history.has_news(&server)
@@ -100,7 +100,7 @@ async fn with_recorder<T: Send + 'static>(
     server: &Arc<Server>,
     work: impl FnOnce(&mut Recorder, &Server, Vec<MemberEvent>) -> T + Send + 'static,
 ) -> Result<T, String> {
-    let history = server.runtime().session_history.get();
+    let history = server.session_history.get();
     let history = history.ok_or("this server does not record its sessions")?;
     // A request that has waited through a stall can precede the task that would record the stall.
     history.sample(server);
@@ -140,7 +140,7 @@ pub async fn read_sessions(server: &Arc<Server>, ids: Vec<HexId>) -> Result<Memb
         }
     })
     .await?;
-    let history = server.runtime().session_history.get();
+    let history = server.session_history.get();
     let since_ms = history.and_then(|it| it.availability.lock().without_quorum_since_ms());
     found.events.extend(since_ms.map(|from_ms| MemberEvent {
         from_ms,

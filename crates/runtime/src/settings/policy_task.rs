@@ -76,10 +76,7 @@ impl ConnWaker for Listener {
 /// Follows the policy after each change and every [`CHECK_INTERVAL`], until the server stops.
 async fn run(server: Weak<Server>, changed: Arc<Notify>) {
     let mut follower = PolicyFollower::default();
-    while let Some(server) = server
-        .upgrade()
-        .filter(|it| !it.runtime().core.has_exited())
-    {
+    while let Some(server) = server.upgrade().filter(|it| !it.core.is_closed()) {
         follower.follow(&server).await;
         // The wait must not keep a stopped server alive.
         drop(server);
@@ -154,7 +151,7 @@ impl PolicyFollower {
             // A server that cannot reload commits nothing.
             return;
         }
-        let summary = server.runtime().access.read().clone().unwrap_or_default();
+        let summary = server.access.read().clone().unwrap_or_default();
         // A commit is submitted like a client's write, so it needs a leader and a server that accepts requests.
         let can_submit = shared.is_running() && shared.is_serving();
         if !can_submit {

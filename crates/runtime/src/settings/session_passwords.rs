@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use zooid_config::internal::PasswordMode;
-use zooid_health::internal::{EnsembleView, PasswordReport, access_of};
+use zooid_health::internal::{PasswordReport, access_of};
 use zooid_health::{Leadership, ServerImplementation};
 use zooid_node::ServerState;
 use zooid_node::internal::{
@@ -120,10 +120,7 @@ pub(super) fn start(server: &Arc<Server>, changed: Arc<Notify>) {
 
 async fn run(server: Weak<Server>, changed: Arc<Notify>) {
     let mut attempts = None;
-    while let Some(server) = server
-        .upgrade()
-        .filter(|it| !it.runtime().core.has_exited())
-    {
+    while let Some(server) = server.upgrade().filter(|it| !it.core.is_closed()) {
         advance(&server, &mut attempts).await;
         // The wait must not keep a stopped server alive.
         drop(server);

@@ -1,8 +1,6 @@
 //! The second step of startup: creates the server's components and spawns their tasks and threads.
 
 use crate::clients;
-#[doc(hidden)]
-pub use crate::compat::build::*;
 use crate::core::StandaloneEngine;
 use crate::ensemble::listeners::{BoundPorts, MemberListeners};
 use crate::ensemble::peer_auth::PeerAuthenticator;
@@ -18,7 +16,6 @@ use crate::startup::open::{OpenedStorage, StartupContext};
 use crate::state::Server;
 use crate::state::SnapshotTransferMetrics;
 use crate::state::error::StartError;
-use crate::state::runtime_state::RuntimeState;
 use crate::storage::disk::{self, ConfigWriterFn, DiskStats, DiskThread};
 use crate::storage::reclaim::{SpaceReclaimer, evict_preserved};
 use crate::storage::snapshots::Snapshotter;
@@ -79,17 +76,8 @@ pub struct AssembledServer {
     pub locks: DirLocks,
 }
 
-/// Starts the components on the recovered data.
-pub fn build(
-    setup: StartupContext,
-    opened: OpenedStorage,
-    ports: ReservedPorts,
-) -> Result<AssembledServer, StartError> {
-    build_paused(setup, opened, ports).map(|(built, _)| built)
-}
-
-/// Like [`build`], but a member joins no election until the returned guard is dropped.
-pub(crate) fn build_paused(
+/// Starts the components on the recovered data. A member joins no election until the returned guard is dropped.
+pub(crate) fn build(
     setup: StartupContext,
     opened: OpenedStorage,
     ports: ReservedPorts,
@@ -155,17 +143,17 @@ pub(crate) fn build_paused(
             (running, Some(seen))
         }
     };
-    let ensemble = member.as_ref().map(|member| member.state.clone());
-    RuntimeState::new(core.clone(), member, extensions, secure.local_addr()).install(&shared);
     let server = Arc::new(Server {
-        core: crate::compat::server::sender(core, shared.clone()),
+        core,
+        member,
+        extensions: RwLock::new(extensions.into()),
         client_address: RwLock::new(client.local_addr()),
-        secure_address: secure.local_addr(),
+        tls_address: RwLock::new(secure.local_addr()),
         security: setup.security,
         handshakes: TlsHandshakeTracker::default(),
         started: setup.clock.now(),
         room: MemoryBudget::new(&setup.config, shared.clone()),
-        config: setup.config,
+        startup_config: setup.config,
         shared,
         clock: setup.clock,
         dirs: setup.dirs,
@@ -173,7 +161,13 @@ pub(crate) fn build_paused(
         snapshots,
         backup: backup.then(Arc::default),
         transferred: SnapshotTransferMetrics::default(),
-        ensemble,
+        reloader: Default::default(),
+        access: Default::default(),
+        events: Default::default(),
+        session_history: Default::default(),
+        open_streams: Default::default(),
+        subtree_sizes: Default::default(),
+        memory: Default::default(),
         filter: setup.filters.clients,
     });
     watch_certificates(&server);
@@ -429,7 +423,7 @@ impl CoreDependencies<'_> {
             stats: self.stats.clone(),
             write_config,
         };
-        DiskThread::start_for(parts, Box::new(self.core.clone()), member, Some(reclaimer))
+        DiskThread::start(parts, self.core.clone(), member, Some(reclaimer))
     }
 
     fn log(&self) -> Log {

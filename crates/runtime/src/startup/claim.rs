@@ -110,9 +110,6 @@ pub fn find_writer(
     }))
 }
 
-#[doc(hidden)]
-pub use crate::compat::claim::*;
-
 /// Finds a visible process that has one of the files open for writing.
 fn find_writing_process(files: &[&Path]) -> Option<((u32, String), PathBuf)> {
     let (pid, file) = platform::find_writer(files)?;

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use zooid_config::{Member, Membership, Role};
 use zooid_health::Version;
-use zooid_health::internal::EnsembleView;
 use zooid_proto::OpCode;
 use zooid_proto::client::ReconfigRequest;
 use zooid_zab::ZabState;

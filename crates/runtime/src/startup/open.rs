@@ -1,8 +1,6 @@
 //! The first step of startup: locks the data directories, recovers the state and repairs crash
 //! damage.
 
-#[doc(hidden)]
-pub use crate::compat::open::*;
 use crate::net::filtered_socket::Filters;
 use crate::platform::clock::Clock;
 use crate::security::certificates::TlsContexts;

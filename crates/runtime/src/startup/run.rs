@@ -17,7 +17,7 @@ use crate::session_history;
 use crate::settings::preflight::preflight;
 use crate::settings::reload::refresh_blocking;
 use crate::settings::storage_options::directories;
-use crate::startup::build::{AssembledServer, ReservedPorts, build_paused};
+use crate::startup::build::{AssembledServer, ReservedPorts, build};
 use crate::startup::claim;
 use crate::startup::initial_acls;
 use crate::startup::joining;
@@ -124,7 +124,7 @@ async fn serve_audited<A: Future>(
         if let Some(audit) = audit.clone() {
             let _ = opened.shared.auditor.set(audit);
         }
-        let (built, pause) = build_paused(setup, opened, ports)?;
+        let (built, pause) = build(setup, opened, ports)?;
         if let Some(audit) = audit {
             audit.started();
         }
@@ -297,7 +297,7 @@ async fn run<A: Future>(
             systemd::stopping();
             accepting.abort();
             server.shared.stop_serving();
-            server.runtime().core.post(CoreMessage::Stop);
+            let _ = server.core.send(CoreMessage::Stop);
             let ended = running.await;
             send_last_replies(&server).await;
             ended

@@ -46,10 +46,7 @@ struct Outage {
 /// Runs until the server has exited.
 pub(super) async fn run(server: Weak<Server>) {
     let mut outage = None;
-    while let Some(server) = server
-        .upgrade()
-        .filter(|it| !it.runtime().core.has_exited())
-    {
+    while let Some(server) = server.upgrade().filter(|it| !it.core.is_closed()) {
         let Some(status) = server.member() else {
             return;
         };

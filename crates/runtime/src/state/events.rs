@@ -45,7 +45,7 @@ fn event(time_ms: i64, kind: &str, subject: &str) -> ServerEvent {
 pub(crate) fn list(server: &Server) -> Vec<ServerEvent> {
     let start_ms = server.started.wall_ms - server.started.mono_ms;
     let mut events = vec![event(start_ms, "started", "")];
-    events.extend_from_slice(&server.runtime().events.0.lock());
+    events.extend_from_slice(&server.events.0.lock());
     events
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn sample(server: Weak<Server>) {
     let (mut recoveries, mut rewrites, mut policy_version) = (0, 0, 0);
     let mut membership = Membership::default();
     while let Some(server) = server.upgrade() {
-        let (log, now_ms) = (&server.runtime().events, server.clock.now().wall_ms);
+        let (log, now_ms) = (&server.events, server.clock.now().wall_ms);
         let recovered = server.data_status().map_or(0, |it| it.repairs);
         if std::mem::replace(&mut recoveries, recovered) < recovered {
             log.record(now_ms, "data_recovered", "");

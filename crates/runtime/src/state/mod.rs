@@ -1,42 +1,49 @@
-//! Holds what all components of a running server share: the [`Server`], its private state and its fatal errors.
+//! Holds what all components of a running server share: the [`Server`] and its fatal errors.
 //!
 //! It has a field for each component, so it may name the types of every folder, and every folder may use it.
 
 pub(crate) mod backup_metrics;
 pub mod error;
 pub(crate) mod events;
-pub(crate) mod runtime_state;
 pub(crate) mod subtree_sizes;
 #[doc(hidden)]
 pub mod testing;
 
-#[doc(hidden)]
-pub use crate::compat::state::*;
 pub use crate::ensemble::leadership_request::LeadershipRequest;
 use crate::ensemble::roles::RoleHistory;
+use crate::ensemble::status::MemberStatus;
 use crate::net::filtered_socket::FilterFactory;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::memory_budget::MemoryBudget;
 use crate::platform::clock::Clock;
 use crate::security::certificates::TlsContexts;
+use crate::security::open_streams::OpenStreams;
+use crate::session_history::SessionHistory;
+use crate::settings::reload::Reloader;
+use crate::settings::reload::summary::AccessSummary;
 use crate::state::backup_metrics::BackupMetrics;
+use crate::state::events::EventLog;
+use crate::state::subtree_sizes::SubtreeSizes;
 use crate::storage::disk::DiskStats;
 use crate::storage::snapshots::Snapshotter;
+use crate::tasks::inbox::CoreMessage;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use zooid_config::Config;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::mpsc::UnboundedSender;
+use zooid_config::{Config, Extensions};
 use zooid_health::Leadership;
+use zooid_node::internal::{Submission, has_synchronised};
 use zooid_node::{ClockReading, ServerState};
 use zooid_store::DataDirs;
-use zooid_zab::ConnId;
+use zooid_zab::{ConnId, DataStatus};
 
-/// A running server. Programs build it with a literal, so new state goes in `RuntimeState`.
+/// A running server.
 pub struct Server {
     /// Its configuration at startup. Read reloadable settings through [`Server::config()`].
-    pub config: Config,
+    pub(crate) startup_config: Config,
     /// The state that connections and the core share.
     pub shared: Arc<ServerState>,
     /// The clocks.
@@ -45,8 +52,6 @@ pub struct Server {
     pub started: ClockReading,
     /// Where its files are.
     pub dirs: DataDirs,
-    /// The address of the TLS-only client port at startup, if any.
-    pub secure_address: Option<SocketAddr>,
     /// Certificates.
     pub security: TlsContexts,
     /// Client TLS handshakes.
@@ -58,7 +63,7 @@ pub struct Server {
     /// The address of the client port, if any.
     pub client_address: RwLock<Option<SocketAddr>>,
     /// The core's inbox.
-    pub core: crate::compat::fields::ReleasedSender,
+    pub(crate) core: UnboundedSender<CoreMessage>,
     /// The log thread's metrics.
     pub disk: Arc<DiskStats>,
     /// The snapshot writer.
@@ -67,8 +72,32 @@ pub struct Server {
     pub backup: Option<Arc<BackupMetrics>>,
     /// Snapshots that operators took and restored over HTTP.
     pub transferred: SnapshotTransferMetrics,
-    /// The last published ensemble status, or `None` on a standalone server.
-    pub ensemble: Option<Arc<Mutex<MemberState>>>,
+    /// `None` on a standalone server.
+    pub(crate) member: Option<Arc<MemberStatus>>,
+    /// `None` unless the server knows the sources of its configuration.
+    pub(crate) reloader: Mutex<Option<Reloader>>,
+    /// `None` until the reloader has examined the access rules.
+    pub(crate) access: RwLock<Option<Arc<AccessSummary>>>,
+    /// The parsed extensions of the current configuration.
+    pub(crate) extensions: RwLock<Arc<Extensions>>,
+    /// A reconfiguration can move or close the TLS-only client port.
+    pub(crate) tls_address: RwLock<Option<SocketAddr>>,
+    pub(crate) events: EventLog,
+    /// Set once its files are open.
+    pub(crate) session_history: OnceLock<SessionHistory>,
+    pub(crate) open_streams: OpenStreams,
+    pub(crate) subtree_sizes: SubtreeSizes,
+    /// `None` unless the server keeps within the measured memory of its process.
+    pub(crate) memory: Mutex<Option<MeasuredMemory>>,
+}
+
+/// The last measurement of the process's memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MeasuredMemory {
+    /// How many client connections fit before the tree would lose room to them.
+    pub max_connections: u64,
+    /// The resident bytes by their use.
+    pub uses: [(&'static str, u64); 5],
 }
 
 /// Metrics of the snapshot and restore commands on the HTTP port.
@@ -170,9 +199,57 @@ impl ObserverConnection {
 }
 
 impl Server {
+    /// Returns the current configuration.
+    pub fn config(&self) -> &Config {
+        self.shared
+            .live_config
+            .get()
+            .unwrap_or(&self.startup_config)
+    }
+
+    pub(crate) fn extensions(&self) -> Arc<Extensions> {
+        self.extensions.read().clone()
+    }
+
+    pub(crate) fn member(&self) -> Option<&MemberStatus> {
+        self.member.as_deref()
+    }
+
+    /// Whether the member has not synchronised since it started, and so may have missed any change of the access rules.
+    pub(crate) fn awaits_data(&self) -> bool {
+        self.member().is_some() && !has_synchronised(&self.shared)
+    }
+
+    /// Waits briefly if this member has just resumed from a stall. Until it has read its connections, its status
+    /// shows the role and the followers from before.
+    pub(crate) async fn await_current_status(&self) {
+        let history = self.member().and(self.session_history.get());
+        if let Some(delay) = history.and_then(|it| it.catch_up_delay(self)) {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
+    pub(crate) fn data_status(&self) -> Option<DataStatus> {
+        self.member()?.data.lock().clone()
+    }
+
+    /// Moves the requests of one connection to the core. A core that has exited drops them.
+    #[inline]
+    pub(crate) fn submit(&self, requests: &mut Vec<Submission>) {
+        if !requests.is_empty() {
+            let message = CoreMessage::Submit(std::mem::take(requests));
+            let _ = self.core.send(message);
+        }
+    }
+
+    /// How many client connections the measured memory allows.
+    pub(crate) fn max_connections_in_memory(&self) -> u64 {
+        (self.memory.lock()).map_or(u64::MAX, |it| it.max_connections)
+    }
+
     /// Returns the current address of the TLS-only client port.
     pub(crate) fn tls_address(&self) -> Option<SocketAddr> {
-        *self.runtime().tls_address.read()
+        *self.tls_address.read()
     }
 
     /// Returns the ensemble status, or `None` on a standalone server.

@@ -1,6 +1,6 @@
 //! Builds a server without sockets for unit tests, here and in the HTTP application.
 
-use crate::net::tls_accept::TlsHandshakeTracker;
+use crate::net::handshakes::TlsHandshakeTracker;
 use crate::platform::clock::Clock;
 use crate::security::certificates::TlsContexts;
 use crate::state::Server;
@@ -45,12 +45,15 @@ pub fn server_with(config: Config, dir: &Path) -> Arc<Server> {
     );
     Arc::new(Server {
         room: crate::net::memory_budget::MemoryBudget::new(&config, shared.clone()),
-        config,
+        extensions: parking_lot::RwLock::new(
+            zooid_config::internal::parse_extensions(&config).into(),
+        ),
+        startup_config: config,
         shared,
         clock,
         started,
         dirs,
-        secure_address: None,
+        tls_address: Default::default(),
         security: TlsContexts::default(),
         handshakes: TlsHandshakeTracker::default(),
         client_address: parking_lot::RwLock::new("127.0.0.1:2181".parse().ok()),
@@ -59,7 +62,14 @@ pub fn server_with(config: Config, dir: &Path) -> Arc<Server> {
         snapshots: Arc::new(snapshots),
         backup: None,
         transferred: crate::state::SnapshotTransferMetrics::default(),
-        ensemble: None,
+        member: None,
+        reloader: Default::default(),
+        access: Default::default(),
+        events: Default::default(),
+        session_history: Default::default(),
+        open_streams: Default::default(),
+        subtree_sizes: Default::default(),
+        memory: Default::default(),
         filter: None,
     })
 }

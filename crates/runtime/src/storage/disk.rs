@@ -3,14 +3,12 @@
 
 mod group_commit;
 
-#[doc(hidden)]
-pub use crate::compat::disk::*;
 use crate::platform;
 use crate::resources::memory_limit::MEMORY_RELEASE;
 use crate::storage::reclaim::{RoomMaker, SpaceReclaimer};
 use crate::storage::scrub::Scrubber;
 use crate::storage::snapshots::Snapshotter;
-use crate::tasks::inbox::{CoreMessage, CoreSender, MemberInput};
+use crate::tasks::inbox::{CoreMessage, MemberInput};
 use crate::tasks::shared_task;
 use group_commit::GroupCommit;
 use std::collections::VecDeque;
@@ -161,9 +159,9 @@ impl DiskStats {
 
 impl DiskThread {
     /// Starts the thread. A `member` is told when a repair has shortened its log.
-    pub(crate) fn start_for(
+    pub(crate) fn start(
         mut parts: DiskThreadContext,
-        core: Box<dyn CoreSender>,
+        core: UnboundedSender<CoreMessage>,
         member: Option<UnboundedSender<MemberInput>>,
         mut reclaimer: Option<SpaceReclaimer>,
     ) -> std::io::Result<DiskThread> {
@@ -214,7 +212,7 @@ impl DiskThread {
                 };
                 if let Err(error) = worker.run(&inbox) {
                     // Never retry: after a failed sync, the state of the page cache is unknown.
-                    worker.core.post(CoreMessage::DiskFailed(error));
+                    let _ = worker.core.send(CoreMessage::DiskFailed(error));
                 }
             })?;
         Ok(DiskThread {
@@ -308,7 +306,7 @@ impl DiskThread {
 
 struct Worker {
     parts: DiskThreadContext,
-    core: Box<dyn CoreSender>,
+    core: UnboundedSender<CoreMessage>,
     /// The submission time and size of each group of transactions that is not durable yet.
     waiting: VecDeque<(Instant, u64)>,
     /// The start time and size of the batch being synced.
@@ -485,7 +483,7 @@ impl Worker {
                     room.await_spool(bytes);
                 }
                 let emptied = false;
-                self.core.post(CoreMessage::Persisted { token, emptied });
+                let _ = self.core.send(CoreMessage::Persisted { token, emptied });
             }
             DiskJobKind::Close => self.is_closing = true,
         }
@@ -527,7 +525,7 @@ impl Worker {
                 // it. It holds no task while it uses the disk, so a stall delays only writes.
                 let is_idle = self.parts.stats.queued.load(Ordering::Relaxed) == self.written_count;
                 let bytes = self.parts.shared.backlog.logged_bytes() - self.batch_offset;
-                let tell = || self.core.post(persisted(token, false));
+                let tell = || self.core.send(persisted(token, false)).is_ok();
                 let told = match batch.is_some() && is_idle && bytes <= MAX_INLINE_BYTES {
                     true => shared_task::run_woken(tell),
                     false => tell(),
@@ -535,12 +533,12 @@ impl Worker {
                 self.record_thread.unpark();
                 told
             }
-            DiskStepResult::CannotTruncate(token) => self.core.post(persisted(token, true)),
+            DiskStepResult::CannotTruncate(token) => self.core.send(persisted(token, true)).is_ok(),
             DiskStepResult::Config(token, op) => {
                 // Written on this thread, so the files change in order with the log and before the
                 // completion is reported.
                 (self.parts.write_config)(&op)?;
-                self.core.post(persisted(token, false))
+                self.core.send(persisted(token, false)).is_ok()
             }
             DiskStepResult::Closed(log) => {
                 tracing::debug!(file = %log.path.display(), "closed a log file");

@@ -1,7 +1,5 @@
 //! Periodically removes old snapshots and logs (`DatadirCleanupManager` in Java).
 
-#[doc(hidden)]
-pub use crate::compat::purge::*;
 use crate::storage::snapshots::Snapshotter;
 use crate::tasks::inbox::MemberInput;
 use std::ops::RangeInclusive;

@@ -2,8 +2,6 @@
 
 mod pacer;
 
-#[doc(hidden)]
-pub use crate::compat::snapshots::*;
 use crate::platform;
 use pacer::{Pace, SnapshotPacer};
 use parking_lot::Mutex;

@@ -1,7 +1,5 @@
 //! Measures disk space, keeps a reserve for a full disk and explains disk-full errors.
 
-#[doc(hidden)]
-pub use crate::compat::space::*;
 use crate::platform;
 use crate::state::error::StartError;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};

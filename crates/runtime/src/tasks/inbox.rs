@@ -1,11 +1,8 @@
 //! Defines the messages that the core receives.
 
-#[doc(hidden)]
-pub use crate::compat::inbox::*;
 use crate::tasks::peer_connection::PeerConnHandle;
 use std::fmt;
 use std::net::SocketAddr;
-use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use zooid_node::internal::Submission;
 use zooid_node::transfer::IncomingSnapshot;
@@ -13,9 +10,9 @@ use zooid_store::StoreError;
 use zooid_zab::{ConnId, DiskOpId, Port};
 
 /// One message to the core of any server.
-pub(crate) enum CoreMessage<R = Submission> {
+pub(crate) enum CoreMessage {
     /// Requests of one connection, in order.
-    Submit(Vec<R>),
+    Submit(Vec<Submission>),
     /// Disk operations up to this one are done.
     Persisted {
         /// The last operation that is done.
@@ -29,25 +26,6 @@ pub(crate) enum CoreMessage<R = Submission> {
     DiskFailed(StoreError),
     /// A request to shut down.
     Stop,
-}
-
-/// The sending end of the core's inbox.
-pub(crate) trait CoreSender: Send + Sync {
-    /// Returns `false` if the core has exited.
-    fn post(&self, message: CoreMessage) -> bool;
-
-    /// Whether the core has exited.
-    fn has_exited(&self) -> bool;
-}
-
-impl CoreSender for UnboundedSender<CoreMessage> {
-    fn post(&self, message: CoreMessage) -> bool {
-        self.send(message).is_ok()
-    }
-
-    fn has_exited(&self) -> bool {
-        self.is_closed()
-    }
 }
 
 /// A snapshot's state, to be installed on a standalone server.

@@ -1,8 +1,6 @@
 //! Submits requests on the operator's behalf. They use an in-process client connection, so they are
 //! validated, logged and answered like any other request.
 
-#[doc(hidden)]
-pub use crate::compat::operator::*;
 use crate::state::Server;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

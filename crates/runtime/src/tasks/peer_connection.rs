@@ -1,7 +1,5 @@
 //! Provides the core's handle to a connection with another member.
 
-#[doc(hidden)]
-pub use crate::compat::link::*;
 use crate::net::filtered_socket::WriteHalf;
 use std::net::SocketAddr;
 use std::ops::Range;

@@ -21,8 +21,6 @@ use super::durable_state::DurableState;
 use super::history::{EMPTY, Histories, HistoryId};
 use super::plan::DriverGuarantee;
 use super::volume::{FileContent, Volume};
-#[doc(hidden)]
-pub use crate::compat::ensemble_disk::*;
 use crate::dice::hash;
 use crate::disk::{Crash, Faults, FaultyFileSystem, Op};
 

@@ -14,8 +14,6 @@ use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::Proposal;
 
 use super::divergence::correct_digest;
-#[doc(hidden)]
-pub use crate::compat::ensemble_history::*;
 use crate::dice::hash;
 
 /// The ID of a history: a hash of all its transactions in order.

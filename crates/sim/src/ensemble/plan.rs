@@ -6,8 +6,6 @@ use zooid_zab::PeerSettings;
 #[cfg(feature = "mutations")]
 use zooid_zab::mutations::PeerSafeguard as Peer;
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_plan::*;
 use crate::dice::{SimRng, hash};
 
 /// The target of a fault.

@@ -15,8 +15,6 @@ use zooid_zab::mutations::PeerSafeguard as Peer;
 
 use super::plan::{Fault, FaultKind, FaultTarget, JavaMemberMix, Plan};
 use super::run::{Outcome, run};
-#[doc(hidden)]
-pub use crate::compat::ensemble_scenarios::*;
 use crate::dice::hash;
 
 /// One scenario.

@@ -37,8 +37,6 @@ use super::history::Histories;
 use super::plan::Safeguard;
 use super::plan::{FAULT_KIND_COUNT, FaultKind, FaultTarget, Plan};
 use super::profile::Profile;
-#[doc(hidden)]
-pub use crate::compat::ensemble_world::*;
 use crate::dice::hash;
 use clients::Client;
 use episodes::ActiveEpisode;

@@ -2,8 +2,6 @@
 //! reports how many bytes it consumed or needs, so it works for both files and sockets.
 
 use super::{SnapshotDigest, SnapshotNode, encode::MAGIC};
-#[doc(hidden)]
-pub use crate::compat::snapshot_parse::*;
 use simd_adler32::Adler32;
 use zooid_proto::records::{Acl, StatPersisted};
 use zooid_proto::{Jute, JuteError, Reader};

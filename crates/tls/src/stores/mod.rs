@@ -17,8 +17,6 @@ use crate::StoreFile;
 use crate::der::{self, INTEGER, SEQUENCE};
 use crate::raw_certificate::RawCertificateFields;
 
-#[doc(hidden)]
-pub use crate::compat::stores::*;
 pub use error::{StoreError, StoreErrorKind};
 pub use file::read_password;
 

@@ -2,8 +2,6 @@
 
 use super::{SUPER, identity};
 use crate::Settings;
-#[doc(hidden)]
-pub use crate::compat::auth_sasl::*;
 use zooid_proto::records::Id;
 use zooid_sasl::{Acceptor, SaslError};
 

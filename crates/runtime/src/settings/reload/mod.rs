@@ -23,7 +23,6 @@ mod reconcile;
 pub(crate) mod summary;
 mod validation;
 
-pub use crate::compat::reload::*;
 pub use messages::{Change, Edits, LockedOutClient, Plan, UserEdit};
 
 use crate::ensemble::config_files;
@@ -52,14 +51,13 @@ fn with_reloader<T>(
     server: &Server,
     step: impl FnOnce(&mut Reloader) -> T,
 ) -> Result<T, ReloadUnsupported> {
-    // The server has its own reloader, or else the embedding program may have registered one for its data directory.
-    let own = MutexGuard::try_map(server.runtime().reloader.lock(), Option::as_mut).ok();
-    let mut reloader = (own.or_else(|| server.enabled_reloader())).ok_or(ReloadUnsupported)?;
+    let mut reloader = server.reloader.lock();
+    let reloader = reloader.as_mut().ok_or(ReloadUnsupported)?;
     // A reconfiguration must not rewrite the configuration file while the step reads it.
     let _rewriting = config_files::REWRITING.lock();
     // The step starts from the latest policy, and its caller finds the result saved and summarised.
     reloader.reconcile(server);
-    let result = step(&mut reloader);
+    let result = step(reloader);
     reloader.reconcile(server);
     Ok(result)
 }
@@ -261,7 +259,7 @@ impl Reloader {
             return Ok(false);
         };
         activate(server, undo.previous, &undo.keys)?;
-        (server.runtime().events).record(server.clock.now().wall_ms, "reload_reverted", "");
+        (server.events).record(server.clock.now().wall_ms, "reload_reverted", "");
         tracing::warn!("reverted the last reload, because it failed on another member");
         Ok(true)
     }
@@ -300,7 +298,7 @@ fn activate(server: &Server, new: MemberConfig, keys: &BTreeSet<String>) -> Resu
 
 /// Writes the changes of an applied plan to the log and to the server's events.
 fn record_changes(server: &Server, plan: &Plan) {
-    let (events, now) = (&server.runtime().events, server.clock.now());
+    let (events, now) = (&server.events, server.clock.now());
     for Change { key, old, new } in &plan.changes {
         events.record(now.wall_ms, "setting_changed", key);
         tracing::info!(key, old, new, "setting changed");

@@ -156,7 +156,7 @@ fn update_components(server: &Server, old: &Config, new: &Config) {
         auditor.reload(&new.settings);
     }
     let extensions = Arc::new(parse_extensions(new));
-    *server.runtime().extensions.write() = extensions.clone();
+    *server.extensions.write() = extensions.clone();
     shared
         .capacity
         .set_max_tree_bytes(memory_limit::for_tree(&extensions));
@@ -182,7 +182,7 @@ fn summarise(server: &Server, old: &SettingsState, new: &SettingsState) {
     summary.report.save_error.clone_from(&new.save_error);
     summary.report.users_error.clone_from(&new.users_error);
 
-    let previous = server.runtime().access.read().clone();
+    let previous = server.access.read().clone();
     // A line is overridden if another value is in force. Each such line is logged once.
     let logged = match &previous {
         Some(previous) => previous.overridden.clone(),
@@ -194,7 +194,7 @@ fn summarise(server: &Server, old: &SettingsState, new: &SettingsState) {
     }
     // These are the lines that the operator has changed on this member, and that take precedence over the policy here.
     let edits = summary.overriding_edits();
-    *server.runtime().access.write() = Some(Arc::new(summary));
+    *server.access.write() = Some(Arc::new(summary));
     let are_logged = edits == previous.unwrap_or_default().overriding_edits();
     if !edits.is_empty() && !are_logged {
         let edits = edits.describe();

@@ -20,8 +20,6 @@ use crate::admin::listing;
 use crate::admin::query::decoded;
 use crate::admin::value::Fields;
 use crate::api;
-#[doc(hidden)]
-pub use crate::compat::admin_http::*;
 use crate::console;
 use crate::net::listen::BoundPort;
 use crate::state::Server;

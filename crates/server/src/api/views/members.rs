@@ -4,7 +4,7 @@ use crate::state::Server;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
-use zooid_health::internal::{EnsembleView, PolicyWait, observations_mut};
+use zooid_health::internal::{PolicyWait, observations_mut};
 use zooid_health::{
     DigestMismatchBaseline, HealthState, MemberSample, MemberVerdict, ServerReport, Survey, Verdict,
 };

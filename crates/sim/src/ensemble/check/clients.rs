@@ -2,8 +2,6 @@
 //! ordered after it, a `sync` reflects every write answered before it, and a client's view never
 //! moves backwards.
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_check_clients::*;
 /// The state of the ensemble when a request started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateAtRequest {

@@ -8,8 +8,6 @@
 //! - D7: logs have no gaps.
 
 use super::order::follows;
-#[doc(hidden)]
-pub use crate::compat::ensemble_check_disk::*;
 use crate::ensemble::disk::Disk;
 pub use crate::ensemble::durable_state::DurableState;
 use crate::ensemble::history::{EMPTY, Histories, HistoryId};

@@ -6,8 +6,6 @@ use std::collections::BTreeMap;
 use zooid_proto::members::Membership;
 
 use super::quorum::is_quorum;
-#[doc(hidden)]
-pub use crate::compat::ensemble_check_epochs::*;
 use crate::ensemble::history::HistoryId;
 
 /// One incarnation of a server: its index and its start count.

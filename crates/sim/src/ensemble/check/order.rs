@@ -12,8 +12,6 @@ use hashbrown::HashMap;
 use zooid_proto::zxid::{counter, epoch, make};
 use zooid_zab::Proposal;
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_check_order::*;
 use crate::ensemble::history::{EMPTY, Histories, HistoryId, digest};
 
 /// The delivered sequence, and the broadcasts that produced it.

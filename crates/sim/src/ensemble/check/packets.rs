@@ -10,8 +10,6 @@ use zooid_proto::zxid::{counter, epoch};
 use zooid_zab::internal::{LOGGED, REQUEST_LOGGED};
 
 use super::order::follows;
-#[doc(hidden)]
-pub use crate::compat::ensemble_check_packets::*;
 use crate::ensemble::history::digest;
 use crate::ensemble::plan::MemberImplementation;
 

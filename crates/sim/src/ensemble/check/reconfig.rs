@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_check_reconfig::*;
 use zooid_proto::members::Membership;
 use zooid_proto::txn::{LogEntry, Txn, TxnHeader, kind};
 use zooid_proto::{Jute, jute::Reader};

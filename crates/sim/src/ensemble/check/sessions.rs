@@ -8,8 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-#[doc(hidden)]
-pub use crate::compat::ensemble_check_sessions::*;
 use zooid_proto::txn::kind;
 use zooid_proto::zxid::epoch;
 
