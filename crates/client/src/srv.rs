@@ -5,14 +5,12 @@
 
 #[cfg(feature = "dns-srv")]
 mod query;
-#[cfg(feature = "dns-srv")]
-mod resolv_conf;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
-use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, FailedAttempt};
@@ -24,27 +22,38 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// Limits the lookups of a client that cannot connect.
 const MIN_LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns at least one `host:port`, sorted. Blocks until the name servers have answered or timed out.
+/// Returns at least one `host:port`, sorted.
 #[cfg(feature = "dns-srv")]
-pub(crate) fn lookup_blocking(name: &str) -> Result<Vec<String>, Error> {
-    let servers = resolv_conf::ResolvConf::load().and_then(|conf| query::servers(&conf, name));
+async fn lookup_once(name: &str) -> Result<Vec<String>, Error> {
+    let servers = query::servers(name).await;
     servers.map_err(|reason| lookup_failed(name, &reason))
 }
 
 #[cfg(not(feature = "dns-srv"))]
-pub(crate) fn lookup_blocking(name: &str) -> Result<Vec<String>, Error> {
+async fn lookup_once(name: &str) -> Result<Vec<String>, Error> {
     Err(Error::Address {
         address: format!("{SCHEME}{name}"),
         reason: "zooid-client was built without the feature dns-srv",
     })
 }
 
-/// Like [`lookup_blocking`], and retries until `deadline`.
+/// Like [`lookup_once`], but blocks. It uses a thread of its own, because the caller may be inside a runtime.
+pub(crate) fn lookup_blocking(name: &str) -> Result<Vec<String>, Error> {
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let runtime = runtime.map_err(|error| lookup_failed(name, &error.to_string()))?;
+        runtime.block_on(lookup_once(name))
+    };
+    std::thread::scope(|scope| scope.spawn(run).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Like [`lookup_once`], and retries until `deadline`.
 pub(crate) async fn lookup(name: &str, deadline: Option<Instant>) -> Result<Vec<String>, Error> {
     loop {
-        let owned = name.to_owned();
-        let result = spawn_blocking(move || lookup_blocking(&owned)).await;
-        let result = result.unwrap_or_else(|error| Err(lookup_failed(name, &error.to_string())));
+        let result = lookup_once(name).await;
         let is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
         if is_late || !matches!(result, Err(Error::Connect { .. })) {
             return result;

@@ -363,7 +363,7 @@ fn times(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{fail, at, change, ensemble, one_blocker, set_metric, stop};
+    use crate::testing::{at, change, ensemble, fail, one_blocker, set_metric, stop};
     use crate::{CheckOutcome, DiagnosisInputs, HealthState, Presence, ProbeFailure};
 
     const PEER_1_FOREIGN: &str = r#"peer_data_state{member="1",state="foreign"}"#;

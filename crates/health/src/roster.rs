@@ -181,11 +181,14 @@ mod tests {
             };
             let (address, report) = (format!("zk{id}:2181"), parse_srvr(&head));
             responses.push((address.clone(), head + &own.line()));
-            sample.members.push(MemberSample {
-                address,
-                id: Some(id),
-                report,
-            }.into());
+            sample.members.push(
+                MemberSample {
+                    address,
+                    id: Some(id),
+                    report,
+                }
+                .into(),
+            );
             views.extend(own.membership());
         }
         let membership = current_memberships(views.iter().map(|view| (true, view)))[0];

@@ -640,7 +640,7 @@ fn mixed_versions(survey: &Survey) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::evaluate;
-    use crate::testing::{fail, at, change, ensemble, set_metric, stop};
+    use crate::testing::{at, change, ensemble, fail, set_metric, stop};
     use crate::{FourLetterReply, Metrics};
 
     fn may_stop(verdict: &Verdict) -> Vec<bool> {
@@ -752,7 +752,11 @@ mod tests {
         let mut sample = ensemble();
         sample.membership = None;
         sample.members.truncate(1);
-        fail(&mut sample, 1, ProbeFailure::Unknown("this port speaks TLS".to_owned()));
+        fail(
+            &mut sample,
+            1,
+            ProbeFailure::Unknown("this port speaks TLS".to_owned()),
+        );
         let verdict = sample.evaluate();
         assert_eq!(verdict.summary, "Unknown: no server could be queried.");
         assert_eq!(presence(&verdict), [Presence::Unknown]);
@@ -778,7 +782,11 @@ mod tests {
         fail(&mut sample, 2, ProbeFailure::NotServing);
 
         let mut unreachable_leader = sample.clone();
-        fail(&mut unreachable_leader, 3, ProbeFailure::Unreachable("no route".to_owned()));
+        fail(
+            &mut unreachable_leader,
+            3,
+            ProbeFailure::Unreachable("no route".to_owned()),
+        );
         change(&mut unreachable_leader, 1, |follower| {
             follower.health_metrics = Metrics::parse("zk_leader_id\t3\nzk_leader_epoch\t1\n");
         });
@@ -813,7 +821,11 @@ mod tests {
         for lost_ms in [None, Some(7)] {
             let mut sample = ensemble();
             for at in [0, 1, 3] {
-                fail(&mut sample, at as i64 + 1, ProbeFailure::Unreachable("no route".to_owned()));
+                fail(
+                    &mut sample,
+                    at as i64 + 1,
+                    ProbeFailure::Unreachable("no route".to_owned()),
+                );
             }
             let mut own = crate::SelfReport::default();
             (own.id, own.state) = (Some(3), "leader".to_owned());

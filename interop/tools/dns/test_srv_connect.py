@@ -1,9 +1,11 @@
 """`dns-srv://` connect strings. All name servers are on this namespace's loopback."""
 
+import contextlib
 import os
 import re
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -111,15 +113,31 @@ def test_search_domains_a_second_name_server_and_tcp(registry):
     assert "services" in output("ls", "--server", "dns-srv://_many._tcp", "/")
 
 
+def test_the_search_continues_after_a_domain_that_fails(registry):
+    srv = registry.publish("searched", registry.server.port)
+    with socket.socket(type=socket.SOCK_DGRAM) as failing, ThreadPoolExecutor(1) as pool:
+        failing.bind((NOBODY, 53))
+        failing.settimeout(0.1)
+        network.write_etc("resolv.conf", f"nameserver {NOBODY}\nsearch failing.org\noptions ndots:9\n")
+        listing = pool.submit(output, "ls", "--server", srv, "/")
+        while not listing.done():
+            with contextlib.suppress(TimeoutError), socket.socket(type=socket.SOCK_DGRAM) as upstream:
+                query, sender = failing.recvfrom(512)
+                upstream.settimeout(DEADLINE_S)
+                upstream.sendto(query, (NAME_SERVER, 53))
+                failing.sendto(query[:2] + SERVFAIL + query[4:] if b"failing" in query else upstream.recv(4096), sender)
+    assert "services" in listing.result()
+
+
 @pytest.mark.parametrize("command", [("ls", "/"), ("status",)], ids=lambda command: command[0])
 def test_failed_lookup_names_its_cause(registry, command):
     srv = registry.publish("known", registry.server.port)
     for name_server, servers, cause in [
-        (NAME_SERVER, f"dns-srv://_unknown._tcp.{ZONE}", f"_unknown._tcp.{ZONE}. does not exist"),
+        (NAME_SERVER, f"dns-srv://_unknown._tcp.{ZONE}", f"_unknown._tcp.{ZONE} does not exist"),
         (NAME_SERVER, f"dns-srv://{ZONE}", "has no SRV records"),
-        (NAME_SERVER, "dns-srv://_zk._tcp.invalid", "_zk._tcp.invalid. was refused"),
+        (NAME_SERVER, "dns-srv://_zk._tcp.elsewhere.org", "Query Refused"),
         (NAME_SERVER, f"{srv}:2181", "without a port"),
-        (NOBODY, srv, f"name server {NOBODY}: connection refused"),
+        (NOBODY, srv, "no name server of /etc/resolv.conf answered"),
     ]:
         network.set_name_servers(name_server)
         done = zooid(*command, "--server", servers)
@@ -145,8 +163,8 @@ def test_session_follows_the_records_and_outlives_dns(registry, folder):
         failing.bind((NOBODY, 53))
         failing.settimeout(DEADLINE_S)
         first.stop()
-        # A lookup makes two attempts, so the third query shows that one has failed.
-        for _ in range(3):
+        # A lookup makes at most three attempts, so the fourth query shows that one has failed.
+        for _ in range(4):
             query, sender = failing.recvfrom(512)
             failing.sendto(query[:2] + SERVFAIL + query[4:], sender)
     first.start().wait_ready()

@@ -89,7 +89,9 @@ mod tests {
         let mut sample = ensemble();
         stop(&mut sample, 2);
         set_metric(&mut sample, 3, "synced_followers", "1");
-        zooid_health::testing::edit(&mut sample, 1, |it| it.address = format!("{}.example.com:2181", "zookeeper-".repeat(9)));
+        zooid_health::testing::edit(&mut sample, 1, |it| {
+            it.address = format!("{}.example.com:2181", "zookeeper-".repeat(9))
+        });
         let survey = sample;
         let screen = text(&survey, &survey.evaluate());
         let too_wide = screen.lines().find(|line| text::width(line) > SCREEN_WIDTH);
