@@ -66,18 +66,10 @@ fn answer_lines(
     mut step: impl FnMut(&[u8]) -> Result<(Option<String>, Vec<u8>), SaslError>,
 ) -> Result<(), Failure> {
     for line in std::io::stdin().lines() {
-        let line = line?;
-        let token: Result<Vec<u8>, _> = (0..line.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(&line[at..at + 2], 16))
-            .collect();
-        match step(&token?) {
+        match step(&hex::decode(line?)?) {
             Ok((done, token)) => {
-                let mut answer = done.map_or("token ".to_owned(), |id| format!("done {id} "));
-                for byte in token {
-                    write!(answer, "{byte:02x}")?;
-                }
-                println!("{answer}");
+                let answer = done.map_or("token ".to_owned(), |id| format!("done {id} "));
+                println!("{answer}{}", hex::encode(token));
             }
             Err(why) => println!("refused {why}"),
         }

@@ -125,12 +125,7 @@ impl CertificateAuthority {
         let until = now + DAY * CA_VALIDITY_DAYS;
         let mut params = CertificateParams::default();
         // A trust store confuses two CAs with the same name.
-        let id: String = params
-            .key_identifier(&key)
-            .iter()
-            .take(4)
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let id = hex::encode(&params.key_identifier(&key)[..4]);
         params.distinguished_name = common_name(&format!("ZooKeeper authority {id}"));
         params.not_before = (now - CLOCK_SKEW_TOLERANCE).into();
         params.not_after = until.into();

@@ -493,7 +493,7 @@ fn random() -> [u8; 16] {
 
 /// Returns a random UUID as 32 hexadecimal digits.
 pub(crate) fn hex() -> String {
-    random().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(random())
 }
 
 /// Returns a random UUID in `8-4-4-4-12` format.

@@ -50,9 +50,7 @@ fn md5(parts: &[&[u8]]) -> [u8; 16] {
 }
 
 fn hex(bytes: [u8; 16]) -> Vec<u8> {
-    let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
-    let both = |byte: u8| [digit(byte >> 4), digit(byte & 15)];
-    bytes.into_iter().flat_map(both).collect()
+    hex::encode(bytes).into_bytes()
 }
 
 /// The inputs from which the client and the server compute their response digests.

@@ -318,23 +318,13 @@ pub fn locate(value: &str, property: PropertyLookup<'_>) -> Result<String, Strin
             .ok_or_else(remote)?,
         None => path,
     };
-    percent_decode(path).ok_or_else(|| "the URL has an invalid % escape".to_owned())
+    let decoded = percent_encoding::percent_decode_str(path).decode_utf8();
+    (decoded.map(String::from)).map_err(|_| "the % escapes of the URL are not UTF-8".to_owned())
 }
 
 fn strip_file_scheme(location: &str) -> Option<&str> {
     let (scheme, rest) = location.split_once(':')?;
     scheme.eq_ignore_ascii_case("file").then_some(rest)
-}
-
-fn percent_decode(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(bytes).ok()
 }
 
 /// Expands `${name}` and `${/}`, and leaves `${{...}}` unchanged.

@@ -6,7 +6,7 @@ use zooid_proto::text::decode_lossy;
 use crate::exchange::password_id;
 use crate::scram::Keys;
 use crate::service::Service;
-use crate::users::{OLD, PasswordHashes, Users, hash_lines, hex, is_line_of, lines};
+use crate::users::{OLD, PasswordHashes, Users, hash_lines, is_line_of, lines};
 
 /// The salt and the iteration count of SCRAM keys. A server sends both to any client.
 pub type Salt = (Vec<u8>, u32);
@@ -62,7 +62,7 @@ pub fn with_old_password(name: &str, current: &str, new: &str) -> Result<String,
         )),
         (false, false) => {
             let keys = old.scram.map(|it| it.to_string()).unwrap_or_default();
-            let digest = hex(&old.digest.unwrap_or_default());
+            let digest = hex::encode(old.digest.unwrap_or_default());
             Ok(format!("{new}{name}:{OLD}{keys}:{digest}\n"))
         }
     }

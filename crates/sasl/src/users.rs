@@ -233,17 +233,13 @@ pub(crate) fn hash_lines(
     services: &[Service],
 ) -> Vec<String> {
     let digests = services.iter().map(|Service { realm, .. }| {
-        let digest = hex(&digest_md5::hash(name, realm, password));
+        let digest = hex::encode(digest_md5::hash(name, realm, password));
         format!("{name}:{realm}:{digest}")
     });
     [format!("{name}:{keys}")]
         .into_iter()
         .chain(digests)
         .collect()
-}
-
-pub(crate) fn hex(digest: &[u8; 16]) -> String {
-    format!("{:032x}", u128::from_be_bytes(*digest))
 }
 
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {

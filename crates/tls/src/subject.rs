@@ -74,9 +74,7 @@ fn write_pair(to: &mut String, kind: &[u8], value: Value<'_>) -> Option<()> {
         None => write_numbers(to, kind)?,
     }
     to.push_str("=#");
-    for byte in value.encoded {
-        write!(to, "{byte:02x}").ok()?;
-    }
+    to.push_str(&hex::encode(value.encoded));
     Some(())
 }
 

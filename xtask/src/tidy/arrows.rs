@@ -201,6 +201,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "flate2",
     "foldhash",
     "hashbrown",
+    "hex",
     // Its random numbers are only used by clients, not by servers.
     "hickory-proto",
     "hmac",
@@ -208,6 +209,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "md-5",
     "parking_lot",
     "pbkdf2",
+    "percent-encoding",
     "regex-lite",
     // For `OsFiles`, which checks write permissions. Its `time`, `thread` and `net` features are off.
     "rustix",
@@ -218,6 +220,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "simd-adler32",
     "smallvec",
     "snap",
+    "strsim",
     "subtle",
     "thiserror",
     "tracing",

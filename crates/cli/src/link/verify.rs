@@ -79,10 +79,7 @@ fn digests(report: &Report) -> String {
     for subtree in &report.digests {
         for (side, digest) in [("source", subtree.source), ("target", subtree.target)] {
             let hex: String = match digest {
-                Some(digest) => digest[..DIGEST_BYTES]
-                    .iter()
-                    .map(|byte| format!("{byte:02x}"))
-                    .collect(),
+                Some(digest) => hex::encode(&digest[..DIGEST_BYTES]),
                 None => "none".to_owned(),
             };
             text += &format!(

@@ -11,7 +11,6 @@ pub use manual::{fill_page, render_variables};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use crate::keys::registry::distance;
 use crate::os;
 use crate::parsing::rewrite::escaped;
 use crate::problem::{Problem, ValueOrigin, Warning, WarningSeverity};
@@ -673,7 +672,9 @@ impl<'a> VariableReader<'a> {
                 .find(|(image, _)| image.row(name).is_some());
             let near = self.image.table().iter().map(|row| row.name);
             let near = near.filter(|near| near.len().abs_diff(name.len()) < 4 && name.len() < 100);
-            let near = near.map(|near| (distance(near, name), near)).min();
+            let near = near
+                .map(|near| (strsim::osa_distance(near, name), near))
+                .min();
             let why = match (other, near) {
                 (Some((_, other)), _) => {
                     format!(

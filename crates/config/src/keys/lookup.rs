@@ -1,6 +1,5 @@
 //! Finds a key in the table by its name, or the closest one to a misspelled name.
 
-use crate::keys::registry::distance;
 use crate::keys::table::{KEYS, Key, KeySpec, MANUAL_NAMES};
 
 impl Key {
@@ -47,7 +46,7 @@ pub fn nearest(name: &str) -> Option<String> {
         .flat_map(KeySpec::names)
         // The edit distance is at least the difference in length.
         .filter(|known| known.chars().count().abs_diff(length) <= near)
-        .map(|known| (distance(&lower, &known.to_lowercase()), known))
+        .map(|known| (strsim::osa_distance(&lower, &known.to_lowercase()), known))
         .min()?;
     (distance <= near).then_some(best)
 }

@@ -122,16 +122,10 @@ fn word(kind: NameKind) -> &'static str {
 
 /// Encodes a value as one word. The prefix `x` keeps an empty value from vanishing as a field.
 fn to_hex(text: &str) -> String {
-    text.bytes().fold("x".to_owned(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    format!("x{}", hex::encode(text))
 }
 
 /// Decodes the result of [`to_hex`].
 fn from_hex(text: &str) -> Option<String> {
-    let digits = text.strip_prefix('x')?;
-    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    let bytes = (0..digits.len()).step_by(2).map(byte);
-    String::from_utf8(bytes.collect::<Option<_>>()?).ok()
+    String::from_utf8(hex::decode(text.strip_prefix('x')?).ok()?).ok()
 }

@@ -26,8 +26,7 @@ const DURATION_PREFIX: &str = " for_ms=";
 /// Returns the SHA-256 of a secret's text, in hexadecimal. The secret is random, so its hash needs no salt and may be
 /// public.
 pub fn hash(secret: &AdminSecret) -> String {
-    let digest = Sha256::digest(secret.reveal());
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(secret.reveal()))
 }
 
 /// Returns the data of a credential's node. The duration counts from the node's creation.

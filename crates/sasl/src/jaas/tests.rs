@@ -203,7 +203,12 @@ fn the_file_is_a_path_or_a_url() {
     ] {
         assert_eq!(locate(value, &property).as_deref(), Ok(path), "{value}");
     }
-    for value in ["file://host/a", "https://host/a", "file:/a%2", "${other}/a"] {
+    for value in [
+        "file://host/a",
+        "https://host/a",
+        "file:/a%ff",
+        "${other}/a",
+    ] {
         assert!(locate(value, &property).is_err(), "{value}");
     }
 }

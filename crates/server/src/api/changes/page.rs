@@ -304,10 +304,7 @@ pub(super) fn content(to: &mut Vec<u8>, bytes: Option<&[u8]>, data: DataMode) {
         }
         (DataMode::Hash, Some(bytes)) => {
             to.raw(",\"sha256\":\"");
-            for byte in Sha256::digest(bytes) {
-                write!(to, "{byte:02x}").expect("writing to memory cannot fail");
-            }
-            to.raw("\"");
+            to.raw(&hex::encode(Sha256::digest(bytes))).raw("\"");
         }
     }
 }
