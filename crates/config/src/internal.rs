@@ -26,8 +26,8 @@ pub use crate::sections::stored_membership::{
 use crate::{Config, Membership, SaslConfig, SaslCredentials, load};
 
 /// Returns the membership of the server whose configuration `file` has this text.
-pub fn read_membership(file: &Path, text: &str) -> Result<Membership, MembershipError> {
-    ensemble::read_for_tool(&mut load::values_of(file, text.as_bytes()), file)
+pub fn read_membership(file: &Path, text: &[u8]) -> Result<Membership, MembershipError> {
+    ensemble::read_for_tool(&mut load::values_of(file, text), file)
 }
 
 /// Returns the membership in the text of a configuration, and whether it applies.

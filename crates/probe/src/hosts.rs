@@ -60,10 +60,14 @@ pub struct ConfigHosts {
 /// The file is unreadable or invalid.
 pub fn from_file(file: &Path) -> Result<ConfigHosts, String> {
     let bytes = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
-    let text = zooid_proto::text::decode_lossy(&bytes);
+    if let Some(problem) = zooid_config::encoding_problem(&bytes) {
+        return Err(format!("{}: {problem}", file.display()));
+    }
+    let bytes = bytes.trim_prefix("\u{feff}".as_bytes());
+    let text = properties::latin1(bytes);
     let entries = properties::parse_text(&text)
         .map_err(|malformed| format!("{}: {}", file.display(), malformed[0]))?;
-    let (membership, missing) = match read_membership(file, &text) {
+    let (membership, missing) = match read_membership(file, bytes) {
         Ok(membership) => (membership, None),
         Err(MembershipError::Unreadable(why)) => (Membership::default(), Some(why)),
         Err(MembershipError::Invalid(why)) => return Err(why),

@@ -1,4 +1,4 @@
-//! Decodes text that a person saved with an editor: UTF-8 or UTF-16, with or without a byte order mark.
+//! Decodes text that a person saved with an editor: UTF-8, or the UTF-16 that a byte order mark declares.
 
 use std::borrow::Cow;
 
@@ -8,65 +8,50 @@ pub enum DecodeError {
     /// Invalid UTF-8 at this byte offset.
     #[error("invalid UTF-8 at byte {0}: save the text as UTF-8")]
     Utf8(usize),
-    /// The text starts as UTF-16 but is truncated or has an unpaired surrogate.
+    /// The text is truncated UTF-16, or has an unpaired surrogate.
     #[error("invalid UTF-16: save the text as UTF-8")]
     Utf16,
+    /// The text starts like UTF-16, but has no byte order mark.
+    #[error("the text has zero bytes, as in UTF-16 without a byte order mark: save it as UTF-8")]
+    Undeclared,
 }
 
-type CodeUnit = fn([u8; 2]) -> u16;
+/// Describes a value that [`decode_lossy`] could not read.
+pub const NOT_UTF8: &str = "the text is not valid UTF-8: save the file as UTF-8";
 
-/// Returns the UTF-16 byte order, if any, and the bytes after the byte order mark.
-fn detect(bytes: &[u8]) -> (Option<CodeUnit>, &[u8]) {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => (Some(u16::from_le_bytes), rest),
-        [0xfe, 0xff, rest @ ..] => (Some(u16::from_be_bytes), rest),
-        [0xef, 0xbb, 0xbf, rest @ ..] => (None, rest),
-        // Without a mark, the zero byte of a leading ASCII character identifies UTF-16.
-        [1..=255, 0, ..] => (Some(u16::from_le_bytes), bytes),
-        [0, 1..=255, ..] => (Some(u16::from_be_bytes), bytes),
-        _ => (None, bytes),
-    }
-}
-
-/// Returns whether the bytes start like UTF-16.
+/// Whether the bytes start like UTF-16, so that [`decode`] converts or rejects them.
 pub fn is_utf16(bytes: &[u8]) -> bool {
-    detect(bytes).0.is_some()
+    matches!(
+        bytes,
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, ..] | [0, 1..=255, ..]
+    )
 }
 
 /// Decodes the text and drops its byte order mark.
 ///
 /// # Errors
-/// The bytes are invalid in the detected encoding.
+/// The bytes are neither UTF-8 nor what their mark declares.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
-    match detect(bytes) {
-        (None, body) => str::from_utf8(body)
-            .map(Cow::Borrowed)
-            .map_err(|error| DecodeError::Utf8(bytes.len() - body.len() + error.valid_up_to())),
-        (Some(_), body) if !body.len().is_multiple_of(2) => Err(DecodeError::Utf16),
-        (Some(unit), body) => String::from_utf16(&code_units(body, unit))
-            .map(Cow::Owned)
-            .map_err(|_| DecodeError::Utf16),
-    }
+    let utf16 = match bytes {
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest),
+        _ if is_utf16(bytes) => return Err(DecodeError::Undeclared),
+        _ => {
+            let text = str::from_utf8(bytes).map_err(|it| DecodeError::Utf8(it.valid_up_to()))?;
+            return Ok(text.trim_prefix('\u{feff}').into());
+        }
+    };
+    utf16.map(Cow::Owned).map_err(|_| DecodeError::Utf16)
 }
 
-/// Like [`decode`], but never fails: it reads invalid UTF-8 as ISO 8859-1, as Java's tools write it.
+/// Like [`decode`], for a file whose comments may be in any encoding. The caller must reject a value that [`is_garbled`].
 pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
-    match detect(bytes) {
-        (None, body) => utf8_or_latin1(body),
-        (Some(unit), body) => String::from_utf16_lossy(&code_units(body, unit)).into(),
-    }
+    decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes.trim_prefix(b"\xef\xbb\xbf")))
 }
 
-/// Decodes UTF-8, or ISO 8859-1 if the bytes are not valid UTF-8.
-pub fn utf8_or_latin1(bytes: &[u8]) -> Cow<'_, str> {
-    match str::from_utf8(bytes) {
-        Ok(text) => Cow::Borrowed(text),
-        Err(_) => bytes.iter().map(|&byte| char::from(byte)).collect(),
-    }
-}
-
-fn code_units(bytes: &[u8], unit: CodeUnit) -> Vec<u16> {
-    bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect()
+/// Whether [`decode_lossy`] has met bytes that are not UTF-8 text in this part of a file.
+pub fn is_garbled(text: &str) -> bool {
+    text.contains([char::REPLACEMENT_CHARACTER, '\0'])
 }
 
 #[cfg(test)]
@@ -74,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_usual_encoding_gives_the_same_text() {
+    fn every_declared_encoding_gives_the_same_text() {
         let text = "user_zo\u{e9}=\"x\"\r\n";
         let le: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let be: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -83,8 +68,6 @@ mod tests {
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),
             [b"\xff\xfe", &le[..]].concat(),
             [b"\xfe\xff", &be[..]].concat(),
-            le,
-            be,
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:?}");
             assert_eq!(decode_lossy(&bytes), text, "{bytes:?}");
@@ -92,10 +75,16 @@ mod tests {
     }
 
     #[test]
-    fn only_the_lossy_decoder_accepts_invalid_text() {
-        assert_eq!(decode(b"zo\xe9"), Err(DecodeError::Utf8(2)));
-        assert_eq!(decode_lossy(b"zo\xe9"), "zo\u{e9}");
-        assert_eq!(decode(b"\xff\xfea\0b"), Err(DecodeError::Utf16));
-        assert_eq!(decode(b"\xff\xfe\0\xd8"), Err(DecodeError::Utf16));
+    fn no_encoding_is_guessed() {
+        for (bytes, error) in [
+            (&b"zo\xe9"[..], DecodeError::Utf8(2)),
+            (b"z\0o\0", DecodeError::Undeclared),
+            (b"\0z\0o", DecodeError::Undeclared),
+            (b"\xff\xfea\0b", DecodeError::Utf16),
+            (b"\xff\xfe\0\xd8", DecodeError::Utf16),
+        ] {
+            assert_eq!(decode(bytes), Err(error));
+            assert!(is_garbled(&decode_lossy(bytes)), "{bytes:?}");
+        }
     }
 }

@@ -16,7 +16,7 @@ use crate::exchange::{
 };
 use crate::service::Service;
 use crate::{Acceptor, AcceptorStep, Initiator, SaslError, Users};
-use zooid_proto::text::utf8_or_latin1;
+use zooid_proto::properties::latin1;
 
 /// The nonce count. Each nonce is used only once.
 const COUNT: &[u8] = b"00000001";
@@ -47,6 +47,11 @@ fn narrow(text: &str, unicode: bool) -> Vec<u8> {
 /// Hashes the parts, joined with colons.
 fn md5(parts: &[&[u8]]) -> [u8; 16] {
     Md5::digest(parts.join(&b':')).into()
+}
+
+/// Decodes a name from a peer. RFC 2831 has both encodings, and clients do not reliably declare which one they use.
+pub(crate) fn utf8_or_latin1(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| latin1(bytes).into(), Into::into)
 }
 
 fn hex(bytes: [u8; 16]) -> Vec<u8> {

@@ -17,7 +17,7 @@ use zooid_proto::Secret;
 
 use crate::text::one_line;
 use tokens::{Token, Tokens};
-use zooid_proto::text::decode_lossy;
+use zooid_proto::text::{NOT_UTF8, decode_lossy, is_garbled};
 
 /// The prefix of an option that sets a user's password.
 const USER: &str = "user_";
@@ -254,6 +254,9 @@ impl Parser<'_> {
             };
             self.sign('=', &format!("after {name}"))?;
             match self.tokens.value() {
+                Token::Text(value) if is_garbled(&name) || is_garbled(&value) => {
+                    return Err(self.error(NOT_UTF8.to_owned()));
+                }
                 Token::Text(value) => {
                     let value = expand(&value, self.property).map_err(|why| self.error(why))?;
                     options.push((name, value.into()));
@@ -279,6 +282,9 @@ impl Parser<'_> {
     fn expected(&self, what: &str, found: &Token) -> JaasError {
         let found = match found {
             Token::End => "the end of the file".to_owned(),
+            Token::Sign('\0' | char::REPLACEMENT_CHARACTER) => {
+                return self.error(NOT_UTF8.to_owned());
+            }
             Token::Text(_) => "a word".to_owned(),
             Token::Sign(sign @ ('\u{201c}' | '\u{201d}' | '\u{201e}')) => {
                 format!("{sign}, which must be a plain \"")

@@ -80,7 +80,7 @@ pub trait Initiator: Send {
 /// # Errors
 /// It differs from the authenticated ID.
 pub fn authorize(authenticated: &str, requested: Option<&[u8]>) -> Result<(), SaslError> {
-    match requested.map(zooid_proto::text::utf8_or_latin1) {
+    match requested.map(digest_md5::utf8_or_latin1) {
         Some(requested) if requested != authenticated => Err(SaslError::new(format!(
             "{authenticated} requested the authorization ID {requested:?}, which differs from the \
              authenticated ID: configure the client to send none"

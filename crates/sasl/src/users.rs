@@ -16,7 +16,7 @@ use crate::scram::{self, Keys};
 use crate::service::Service;
 use crate::text::one_line;
 use crate::{SaslError, digest_md5};
-use zooid_proto::text::decode_lossy;
+use zooid_proto::text::{NOT_UTF8, decode_lossy, is_garbled};
 
 /// A server's random seed, from which it derives decoy credentials for unknown users.
 pub type Seed = [u8; 32];
@@ -90,6 +90,9 @@ impl Users {
                     line: at + 1,
                     problem,
                 };
+                if is_garbled(line) {
+                    return Err(failed(NOT_UTF8.to_owned()));
+                }
                 users.read_line(line).map_err(failed)?;
             }
         }
@@ -301,7 +304,10 @@ mod tests {
     fn what_is_written_is_read_in_every_encoding() {
         let text = edit(b"", "zo\u{e9}", Some(&"pw".into()), &SERVICES, &[1; 32]);
         assert_eq!(text.lines().count(), 6, "{text}");
-        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16: Vec<u8> = format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
         for bytes in [
             text.clone().into_bytes(),
             text.replace('\n', "\r\n").into_bytes(),

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crate::keys::table::Key;
 use crate::os;
+use crate::parsing::rewrite::escaped;
 use crate::parsing::values::{Value, Values};
 use crate::problem::{ValueOrigin, WarningSeverity};
 use crate::syntax::input::{as_utf8, hint};
@@ -44,8 +45,8 @@ pub(crate) fn directory(v: &mut Values, key: Key) -> Option<PathBuf> {
     Some(path)
 }
 
-/// Reads a path, decoded as ISO-8859-1 like in Java. If that path does not exist and its bytes are
-/// valid UTF-8, the UTF-8 reading is used with a warning.
+/// Reads a path, decoded as ISO-8859-1 like in Java. If it does not exist and its bytes are UTF-8, it is an error:
+/// a server on Java's reading would not find its data.
 pub(crate) fn path(v: &mut Values, key: Key) -> Option<PathBuf> {
     let value = v.value(key)?.clone();
     Some(path_of(v, &value))
@@ -55,24 +56,18 @@ pub(crate) fn path(v: &mut Values, key: Key) -> Option<PathBuf> {
 pub(crate) fn path_of(v: &mut Values, value: &Value) -> PathBuf {
     let text = &value.text;
     let path = PathBuf::from(text);
-    // `Config::extensions` reads values again without their origin.
-    let from_file = matches!(value.origin, ValueOrigin::File { .. } | ValueOrigin::NoFile);
-    if !from_file || os::exists(&path) {
-        return path;
+    if matches!(value.origin, ValueOrigin::File { .. })
+        && let Some(meant) = as_utf8(text).filter(|_| !os::exists(&path))
+    {
+        let text = format!(
+            "{} is UTF-8, but this file is read as ISO-8859-1, as in Apache ZooKeeper: write {}={}",
+            value.name,
+            value.name,
+            escaped(&meant)
+        );
+        v.problem(Some(&value.origin), text);
     }
-    let Some(meant) = as_utf8(text) else {
-        return path;
-    };
-    let text = format!(
-        "read as UTF-8, {meant:?}; Apache ZooKeeper reads ISO-8859-1 and would use {text:?}"
-    );
-    v.warn(
-        WarningSeverity::Warning,
-        Some(&value.origin),
-        Some(&value.name),
-        text,
-    );
-    PathBuf::from(meant)
+    path
 }
 
 pub(crate) fn port(v: &mut Values, key: Key) -> Option<u16> {

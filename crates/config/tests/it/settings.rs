@@ -348,22 +348,24 @@ fn section_2_a_byte_order_mark_is_reported_as_dangerous() {
 }
 
 #[test]
-fn section_2_a_path_in_utf_8_is_found() {
+fn section_2_a_path_in_utf_8_is_refused_with_its_escaped_form() {
     let dir = tempfile::tempdir().unwrap();
-    let data = dir.path().join("données");
-    std::fs::create_dir(&data).unwrap();
-    let text = format!("dataDir={}\nclientPort=1\n", data.display());
-    let sources = ConfigSources {
-        text: Some(text.into_bytes()),
-        ..ConfigSources::default()
+    let load = |name: &str| {
+        let text = format!("dataDir={}/{name}\nclientPort=1\n", dir.path().display());
+        let loaded = Config::load(ConfigSources {
+            text: Some(text.into_bytes()),
+            ..ConfigSources::default()
+        });
+        loaded.map(|it| it.config.data_dir)
     };
-    let loaded = Config::load(sources).unwrap();
-    assert_eq!(loaded.config.data_dir, data);
-    assert!(
-        loaded.warnings[0].text.contains("UTF-8"),
-        "{:?}",
-        loaded.warnings
-    );
+    let [meant, javas] = ["données", "donnÃ©es"].map(|name| dir.path().join(name));
+    std::fs::create_dir(&meant).unwrap();
+    let error = load("données").unwrap_err().to_string();
+    assert!(error.contains(r"/donn\u00e9es"), "{error}");
+    assert_eq!(load(r"donn\u00e9es").unwrap(), meant);
+    // Apache ZooKeeper has used this directory with the same file.
+    std::fs::create_dir(&javas).unwrap();
+    assert_eq!(load("données").unwrap(), javas);
 }
 
 #[test]

@@ -30,8 +30,31 @@ QuorumServer {
 "#;
 
 #[test]
+fn only_a_comment_may_be_in_another_encoding() {
+    let parse = |bytes: &[u8]| {
+        Jaas::parse(bytes, &|_| None)
+            .map(drop)
+            .map_err(|it| (it.line, it.problem))
+    };
+    assert_eq!(
+        parse(b"// M\xfcller\nServer { M required user_a=\"x\"; };"),
+        Ok(())
+    );
+    for bytes in [
+        &b"Server { M required user_a=\"gr\xfcn\"; };"[..],
+        b"Server { M required user_j\xf6rg=\"x\"; };",
+        b"S\0e\0r\0",
+    ] {
+        assert_eq!(parse(bytes), Err((1, NOT_UTF8.to_owned())), "{bytes:?}");
+    }
+}
+
+#[test]
 fn the_files_of_the_manual_are_read() {
-    let utf16: Vec<u8> = FILE.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> = format!("\u{feff}{FILE}")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     for bytes in [
         FILE.as_bytes().to_vec(),
         FILE.replace('\n', "\r\n").into_bytes(),

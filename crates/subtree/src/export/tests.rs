@@ -92,7 +92,10 @@ fn json_layout_and_encoding_do_not_matter() {
     let lines = "\u{feff}{\"path\":\"/a\"}\r\n\r\n{\"path\":\n\"/a/é\",\"text\":\"x\"}\n";
     let array = r#"[{"path":"/a","stat":{}},{"path":"/a/é","base64":"eA=="}]"#;
     let utf16le: Vec<u8> = lines.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let utf16be: Vec<u8> = array.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let utf16be: Vec<u8> = format!("\u{feff}{array}")
+        .encode_utf16()
+        .flat_map(u16::to_be_bytes)
+        .collect();
     for bytes in [lines.as_bytes(), array.as_bytes(), &utf16le, &utf16be] {
         assert_eq!(read(bytes).unwrap(), expected);
     }
