@@ -574,7 +574,7 @@ macro_rules! records {
             fn read(from: &mut $crate::Reader<'a>) -> Result<Self, $crate::JuteError> {
                 const BYTES: usize = <$name as $crate::Jute<'static>>::MIN_BYTES;
                 if from.remaining() >= BYTES {
-                    return Ok($crate::jute::Fixed::get(from.take(BYTES)?).0);
+                    return Ok($crate::jute::FixedSize::get(from.take(BYTES)?).0);
                 }
                 // The input is truncated. Read field by field so that the error has the exact
                 // offset.
@@ -583,7 +583,7 @@ macro_rules! records {
             #[inline]
             fn write(&self, to: &mut $crate::Writer<'_>) {
                 let mut bytes = [0; <$name as $crate::Jute<'static>>::MIN_BYTES];
-                $crate::jute::Fixed::put(self, &mut bytes);
+                $crate::jute::FixedSize::put(self, &mut bytes);
                 to.raw(&bytes);
             }
             fn into_owned(self) -> $name {
@@ -591,15 +591,15 @@ macro_rules! records {
             }
         }
 
-        impl $crate::jute::Fixed for $name {
+        impl $crate::jute::FixedSize for $name {
             #[inline]
             fn get(from: &[u8]) -> ($name, &[u8]) {
-                $(let ($field, from) = $crate::jute::Fixed::get(from);)*
+                $(let ($field, from) = $crate::jute::FixedSize::get(from);)*
                 ($name { $($field),* }, from)
             }
             #[inline]
             fn put<'o>(&self, to: &'o mut [u8]) -> &'o mut [u8] {
-                $(let to = $crate::jute::Fixed::put(&self.$field, to);)*
+                $(let to = $crate::jute::FixedSize::put(&self.$field, to);)*
                 to
             }
         }
