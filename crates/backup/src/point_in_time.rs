@@ -6,7 +6,7 @@ use std::str::FromStr;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
-use jiff::{Span, Timestamp, ToSpan as _, Zoned};
+use jiff::{Span, Timestamp, ToSpan as _, ZonedDateTime};
 
 /// The smallest number that is read as Unix time in milliseconds: the year 2001.
 const MIN_UNIX_MS: i64 = 1_000_000_000_000;
@@ -60,14 +60,14 @@ impl FromStr for PointInTime {
     /// A time without a zone is local. A time without a date is its most recent occurrence.
     fn from_str(text: &str) -> Result<PointInTime, PointInTimeError> {
         // Without TZ, a machine that has no zone configured is on UTC.
-        // With a TZ that cannot be resolved, `Zoned::now` also falls back to UTC, which would misread a local time.
+        // With a TZ that cannot be resolved, `ZonedDateTime::now` also falls back to UTC, which would misread a local time.
         let unknown_zone = match std::env::var_os("TZ") {
             Some(zone) if TimeZone::try_system().is_err() => {
                 Some(zone.to_string_lossy().into_owned())
             }
             _ => None,
         };
-        PointInTime::parse(text, &Zoned::now(), unknown_zone.as_deref())
+        PointInTime::parse(text, &ZonedDateTime::now(), unknown_zone.as_deref())
     }
 }
 
@@ -75,7 +75,7 @@ impl PointInTime {
     /// Parses `text` relative to `now`. `unknown_zone` is the value of `TZ` if it could not be resolved.
     fn parse(
         text: &str,
-        now: &Zoned,
+        now: &ZonedDateTime,
         unknown_zone: Option<&str>,
     ) -> Result<PointInTime, PointInTimeError> {
         let text = text.trim();
@@ -138,7 +138,7 @@ fn require_unique(time: DateTime, zone: &TimeZone) -> Result<(), PointInTimeErro
 }
 
 /// Parses an age such as `2h`, `2h ago` or `1 day 3 hours ago`, and returns that long before `now`.
-fn age(text: &str, now: &Zoned) -> Option<Timestamp> {
+fn age(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     let age = text.strip_suffix("ago").unwrap_or(text).trim();
     // Jiff's parser accepts more than numbers with units. Requiring a leading digit excludes `PT2H` (ISO 8601) and `-2h`.
     let starts_with_digit = age.starts_with(|first: char| first.is_ascii_digit());
@@ -153,7 +153,7 @@ fn age(text: &str, now: &Zoned) -> Option<Timestamp> {
 
 /// Parses a date, a time or both, with an optional zone. Without a zone, that of `now` applies. A date alone means its
 /// midnight, and a time alone its most recent occurrence.
-fn civil_time(text: &str, now: &Zoned) -> Option<(DateTime, TimeZone)> {
+fn civil_time(text: &str, now: &ZonedDateTime) -> Option<(DateTime, TimeZone)> {
     let (text, zone) = match with_zone(text) {
         Some((text, zone)) => (text, zone),
         None => (text, now.time_zone().clone()),
@@ -242,7 +242,7 @@ impl fmt::Display for PointInTime {
             PointInTime::Zxid(zxid) => write!(f, "0x{zxid:x}"),
             PointInTime::Time(ms) => match Timestamp::from_millisecond(*ms) {
                 Ok(time) => {
-                    let time = time.to_zoned(TimeZone::system());
+                    let time = time.to_zoned_datetime(TimeZone::system());
                     write!(f, "{}", time.strftime("%Y-%m-%d %H:%M:%S%.3f %:z"))
                 }
                 // The number is outside the range of calendar dates.
@@ -263,7 +263,7 @@ mod tests {
     }
 
     fn time_of(text: &str) -> String {
-        let now: Zoned = "2026-12-24T14:00:00+01:00[Europe/Berlin]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-24T14:00:00+01:00[Europe/Berlin]".parse().unwrap();
         match PointInTime::parse(text, &now, None) {
             Ok(PointInTime::Time(ms)) => Timestamp::from_millisecond(ms).unwrap().to_string(),
             other => format!("{other:?}"),
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_skipped_or_repeated_local_time_is_refused_with_usable_alternatives() {
-        let now: Zoned = "2026-12-24T14:00:00+01:00[Europe/Berlin]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-24T14:00:00+01:00[Europe/Berlin]".parse().unwrap();
         for (text, problem, expected) in [
             (
                 "2026-10-25 02:30",
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn a_local_time_in_an_unknown_zone_is_refused() {
-        let now: Zoned = "2026-12-24T14:00:00+00:00[UTC]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-24T14:00:00+00:00[UTC]".parse().unwrap();
         let parse = |text| PointInTime::parse(text, &now, Some("Nowhere/Else"));
         for text in ["14:03", "2026-12-24 14:03", "2026-07-01", "yesterday"] {
             let error = parse(text).unwrap_err().to_string();

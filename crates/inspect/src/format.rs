@@ -28,7 +28,10 @@ pub(crate) const DATE: &str = "%a %b %d %H:%M:%S %Z %Y";
 /// Formats a Unix time in milliseconds in the local time zone.
 pub fn time(ms: i64, form: &str) -> String {
     match Timestamp::from_millisecond(ms) {
-        Ok(time) => time.to_zoned(TimeZone::system()).strftime(form).to_string(),
+        Ok(time) => time
+            .to_zoned_datetime(TimeZone::system())
+            .strftime(form)
+            .to_string(),
         Err(_) => format!("{ms} ms (Unix time)"),
     }
 }

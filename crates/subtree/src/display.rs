@@ -54,7 +54,7 @@ pub fn stat(stat: &Stat) -> String {
 fn java_date(ms: i64, zone: TimeZone) -> String {
     match Timestamp::from_millisecond(ms) {
         Ok(time) => time
-            .to_zoned(zone)
+            .to_zoned_datetime(zone)
             .strftime("%a %b %d %H:%M:%S %Z %Y")
             .to_string(),
         Err(_) => format!("{ms} ms (Unix time)"),

@@ -1,6 +1,6 @@
 //! Formats log events as text, as JSON, or in Apache ZooKeeper's layout.
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 use std::fmt::{self, Write};
 use tracing::field::{Field, Visit};
@@ -40,7 +40,7 @@ impl LineFormatter {
         write!(
             writer,
             "{} [myid:{}] - {:<5} [{}:{module}@{}] - ",
-            Zoned::now().strftime("%Y-%m-%d %H:%M:%S,%3f"),
+            ZonedDateTime::now().strftime("%Y-%m-%d %H:%M:%S,%3f"),
             self.my_id,
             data.level().as_str(),
             thread.name().unwrap_or("main"),
@@ -71,7 +71,7 @@ where
                 writeln!(writer)
             }
             LogFormat::Json => {
-                let now = Zoned::now().with_time_zone(TimeZone::UTC);
+                let now = ZonedDateTime::now().with_time_zone(TimeZone::UTC);
                 let mut fields = JsonLogFields(format!(
                     "{{\"time\":\"{}Z\",\"level\":\"{}\"",
                     now.strftime("%Y-%m-%dT%H:%M:%S.%6f"),

@@ -55,7 +55,7 @@ pub fn address(address: SocketAddr) -> String {
 /// Formats a Unix time in milliseconds like `Date.toString`.
 pub fn date(wall_ms: i64, zone: &TimeZone) -> String {
     let time = Timestamp::from_millisecond(wall_ms).unwrap_or(Timestamp::MAX);
-    let zoned = time.to_zoned(zone.clone());
+    let zoned = time.to_zoned_datetime(zone.clone());
     zoned.strftime("%a %b %d %H:%M:%S %Z %Y").to_string()
 }
 

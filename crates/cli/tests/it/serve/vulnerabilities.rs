@@ -109,7 +109,7 @@ fn nats_432_a_handshake_that_takes_too_long_ends_without_plain_text() {
 fn strimzi_8878_the_log_warns_before_a_certificate_ends() {
     let authority = Authority::new();
     let day = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(10 * 24);
-    let day = day.to_zoned(jiff::tz::TimeZone::UTC).date();
+    let day = day.to_zoned_datetime(jiff::tz::TimeZone::UTC).date();
     let mut own = CertificateParams::new(["localhost".to_owned()]).expect("a name");
     let part = |part: i8| u8::try_from(part).expect("of a date");
     own.not_after = date_time_ymd(day.year().into(), part(day.month()), part(day.day()));

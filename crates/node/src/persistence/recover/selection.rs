@@ -102,11 +102,13 @@ impl Selection {
     }
 
     fn insert(&mut self, mut path: &str, depth: Depth) {
-        let known = self.paths.entry_ref(path).or_insert(depth);
+        let known = self.paths.entry(path.into()).or_insert(depth);
         *known = depth.max(*known);
         while let Some(above) = parent(path) {
             path = above;
-            self.paths.entry_ref(path).or_insert(Depth::Node);
+            if !self.paths.contains_key(path) {
+                self.paths.insert(path.into(), Depth::Node);
+            }
         }
     }
 

@@ -117,7 +117,7 @@ impl AuditFormatter {
         self.formatted_ms = wall_ms;
         if !is_same_second || self.time.is_empty() {
             let time = Timestamp::from_second(wall_ms.div_euclid(1000)).unwrap_or_default();
-            let time = time.to_zoned(self.zone.clone());
+            let time = time.to_zoned_datetime(self.zone.clone());
             let form = match self.format.is_json {
                 true => "{\"time\":\"%Y-%m-%dT%H:%M:%S.000",
                 false => "%Y-%m-%d %H:%M:%S,000",
