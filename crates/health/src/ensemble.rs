@@ -269,7 +269,10 @@ mod tests {
         let survives = |config: Option<&str>, stopped: &[usize]| {
             let mut sample = ensemble();
             sample.membership = config.map(|text| Membership::parse(text, true).unwrap());
-            let stopped: Vec<_> = stopped.iter().map(|id| &sample.members[id - 1]).collect();
+            let stopped: Vec<_> = stopped
+                .iter()
+                .map(|id| &sample.members[id - 1].sample)
+                .collect();
             sample.has_quorum_without(&stopped)
         };
         let three = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";

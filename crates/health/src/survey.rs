@@ -12,10 +12,13 @@ use crate::self_report::SelfReport;
 /// Everything that was collected from an ensemble or a standalone server.
 #[derive(Debug, Clone, Default)]
 pub struct Survey {
-    pub(crate) members: Vec<Observation>,
-    pub(crate) unknown: Vec<i64>,
+    /// The members whose client address is known, ordered by server ID and then by address.
+    pub members: Vec<Observation>,
+    /// The IDs of the members whose client address is unknown.
+    pub unknown: Vec<i64>,
     pub(crate) shared: Vec<(Vec<String>, Vec<i64>)>,
-    pub(crate) membership: Option<Membership>,
+    /// The membership, or `None` for a standalone server or if no member provided it.
+    pub membership: Option<Membership>,
     pub(crate) in_quorum: BTreeSet<i64>,
     pub(crate) has_digests: bool,
     pub(crate) strays: Vec<String>,

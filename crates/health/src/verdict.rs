@@ -639,7 +639,6 @@ fn mixed_versions(survey: &Survey) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evaluate;
     use crate::testing::{at, change, ensemble, fail, set_metric, stop};
     use crate::{FourLetterReply, Metrics};
 

@@ -15,7 +15,6 @@ use zooid_link::coverage::{ScanCompletenessCheck, SourceCoverage};
 use zooid_link::location::{SourceGuard, SourceMatch};
 use zooid_link::map::{is_reserved, is_within};
 use zooid_link::metrics::{Lag, Metrics};
-use zooid_link::mirror::state::LINKS;
 use zooid_link::stream::without_api_advice;
 use zooid_link::supervisor::Shutdown;
 use zooid_link::{
@@ -23,6 +22,7 @@ use zooid_link::{
     StreamUpdate, now_ms,
 };
 use zooid_model::id::{HexId, parse_id};
+use zooid_proto::reserved::LINKS;
 
 use crate::client::{Kafka, TopicSettings};
 use crate::message::{self, Checkpoint, Message, Position, Record};

@@ -58,6 +58,7 @@ pub use mirror::{SupersededError, Target};
 pub use nodes::SourceNodeClient;
 pub use options::{ConflictPolicy, EphemeralPolicy, TargetOptions};
 pub use progress::Progress;
+pub use session::{create_link_node, ensemble_id};
 pub use source::{Source, SourceUpdate};
 pub use stream::{SourceEndpoints, Stream, StreamEndReason, StreamOptions, StreamUpdate};
 pub use trust::TrustedIdentities;

@@ -39,6 +39,8 @@ use crate::counters::{SourceCounters, find_low};
 use crate::map::{PathMap, is_within};
 use crate::node::Node;
 use crate::nodes::SourceNodeClient;
+use crate::options::TargetOptions;
+use crate::session::connect;
 use crate::session::{ensemble_id, has_transient_cause, link_path};
 use crate::status;
 use crate::trust::TrustedIdentities;

@@ -6,7 +6,7 @@ use crate::change::{Change, NodeLifetime};
 use crate::options::{EphemeralPolicy, TargetOptions};
 
 /// The child that names the session of a copied ephemeral node. The original cannot have children.
-pub const OWNER: &str = "owner";
+pub(crate) const OWNER: &str = "owner";
 
 /// The expected content of a target node.
 #[derive(Debug, Clone, PartialEq, Eq)]

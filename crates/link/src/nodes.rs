@@ -13,6 +13,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use zooid_model::id::HexId;
+use zooid_proto::reserved::ID;
 use zooid_proto::reserved::ROOT;
 
 use crate::change::{Change, Kind};

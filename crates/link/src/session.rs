@@ -24,7 +24,7 @@ pub(crate) fn rejected_set<'a>(path: &'a str, data: &'a [u8]) -> [Op<'a>; 2] {
 }
 
 /// Returns whether a retry may succeed.
-pub fn is_transient(error: &Error) -> bool {
+pub(crate) fn is_transient(error: &Error) -> bool {
     // An alarm lasts, so the supervisor retries after a pause.
     is_temporary(error) && error.code() != Some(ErrorCode::QuotaExceeded)
 }
@@ -46,7 +46,7 @@ pub(crate) fn has_temporary_cause(error: &anyhow::Error) -> bool {
 ///
 /// # Errors
 /// The target rejects the credentials.
-pub async fn connect(
+pub(crate) async fn connect(
     addresses: &str,
     security: &Security,
     auth: &[(String, Vec<u8>)],
@@ -159,7 +159,11 @@ pub(crate) async fn existing_id(client: &Client) -> anyhow::Result<Option<String
 ///
 /// # Errors
 /// A request fails.
-pub async fn create_protected(client: &Client, path: &str, data: &[u8]) -> anyhow::Result<()> {
+pub(crate) async fn create_protected(
+    client: &Client,
+    path: &str,
+    data: &[u8],
+) -> anyhow::Result<()> {
     let protected = [
         Acl::new(perms::ALL, "auth", ""),
         Acl::new(perms::READ, "world", "anyone"),

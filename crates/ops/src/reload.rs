@@ -25,7 +25,7 @@ use zooid_runtime::internal::{
     AcceptPolicy, CommitPolicy, FinishReload, ListUsers, PolicyPlan, policy_plan,
     unset_only_overrides, unset_to_default,
 };
-pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit, enable};
+pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit};
 
 use crate::administrator::{Administrator, CallError, Member};
 use crate::policy_views::PolicyViews;

@@ -167,7 +167,7 @@ async fn link_nodes_belong_to_the_authenticated_user() {
             let added = client.add_auth("digest", b"ann:secret").await;
             added.expect("it is an identity");
         }
-        let made = zooid_link::mirror::make_node(&client, "one").await;
+        let made = zooid_link::create_link_node(&client, "one").await;
         made.expect("it is made");
         let other = server.client().await;
         for path in ["/zooid", "/zooid/links", "/zooid/links/one"] {
@@ -653,7 +653,7 @@ async fn acls_change_in_fenced_subtrees_but_not_on_foreign_nodes() {
 async fn an_ensemble_from_a_backup_of_the_source_is_told_how_to_get_its_own_id() {
     let server = Server::start().await;
     let client = server.client().await;
-    let id = zooid_link::mirror::id(&client).await.expect("it is made");
+    let id = zooid_link::ensemble_id(&client).await.expect("it is made");
     let same = TargetOptions {
         from: id,
         ..options(ConflictPolicy::Refuse)

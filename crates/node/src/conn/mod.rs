@@ -374,11 +374,6 @@ impl Conn {
         std::mem::take(&mut self.has_deferred_reply)
     }
 
-    /// Whether the session is open, and no burst of events is half sent.
-    pub(crate) fn is_between_frames(&self) -> bool {
-        matches!((&self.state, &self.burst), (State::Open(_), None))
-    }
-
     /// The number of writes submitted to the core, including the handshake.
     pub fn writes(&self) -> u64 {
         self.answers + self.unanswered as u64

@@ -100,10 +100,6 @@ impl ServerCore {
         }
     }
 
-    pub(crate) fn shared(&self) -> &Arc<ServerState> {
-        &self.pipeline.shared
-    }
-
     /// Accepts a request that has a reply. In an ensemble, `peer` validates reconfig requests.
     pub(crate) fn submit_with(&mut self, request: Request, peer: Option<&Peer>, now: ClockReading) {
         self.role.submit(&mut self.pipeline, request, peer, now);

@@ -2,7 +2,6 @@
 //! which needs no clock.
 
 use parking_lot::Mutex;
-use std::collections::VecDeque;
 use std::ops::{Add, AddAssign, SubAssign};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -311,6 +311,8 @@ mod tests {
             acls: Some(AclScanReport::default()),
             has_closed_node: None,
             settings: Some(Vec::new()),
+            has_policy: false,
+            links: Vec::new(),
         }
     }
 
@@ -360,7 +362,7 @@ mod tests {
                 server.kind = ServerImplementation::Zooid("1".to_owned())
             });
         }
-        assert_eq!(closed_node(&inspection.convert()), None);
+        assert_eq!(closed_node(&inspection), None);
     }
 
     #[test]

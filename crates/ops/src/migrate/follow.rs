@@ -383,7 +383,7 @@ mod tests {
     #[test]
     fn a_member_is_started_once_and_only_after_the_delay() {
         let ensemble = zooid_health::testing::ensemble();
-        let [one, other] = [0, 1].map(|index| Some(&ensemble.members[index]));
+        let [one, other] = [0, 1].map(|index| Some(&ensemble.members[index].sample));
         let (mut timer, start) = (RestartTimer::default(), Instant::now());
         let mut is_due = |member, delays: u32| timer.is_due(member, start + RESTART_DELAY * delays);
         assert!(!is_due(one, 0));

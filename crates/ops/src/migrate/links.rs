@@ -36,17 +36,6 @@ pub(super) async fn to_java(
         .collect()
 }
 
-/// The finding of an inspection that did not include the links.
-pub(super) fn not_checked() -> Finding {
-    let text = "not checked: a link that depends on an administrator's secret cannot run on Java";
-    Finding::new(
-        Level::Note,
-        "links",
-        text,
-        "run `zooid migrate plan --to java`",
-    )
-}
-
 fn unknown(reason: &str) -> Finding {
     let text = format!("cannot check whether a link depends on an administrator: {reason}");
     Finding::new(Level::Risk, "links", text, "use an administrator's context")

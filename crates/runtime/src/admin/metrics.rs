@@ -209,7 +209,7 @@ macro_rules! metrics {
         pub const METRICS: &[Metric] = &[$(Metric {
             name: stringify!($name),
             help: $help,
-            source: Source::$kind($source),
+            source: MetricSource::$kind($source),
         }),*];
     };
 }

@@ -31,7 +31,7 @@ pub struct ProcessMetric {
 macro_rules! process_metrics {
     ($($kind:ident $name:ident, |$of:pat_param| [$(($suffix:literal, $label:literal, $text:literal, $value:expr)),*], $help:literal;)*) => {
         /// All process metrics.
-        pub const FIGURES: &[Figure] = &[$(Figure {
+        pub const FIGURES: &[ProcessMetric] = &[$(ProcessMetric {
             name: stringify!($name),
             kind: MetricType::$kind,
             help: $help,

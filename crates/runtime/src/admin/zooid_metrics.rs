@@ -35,7 +35,7 @@ pub struct ZooidMetric {
 macro_rules! own {
     ($($kind:ident $name:ident { $labels:literal }, $samples:expr, $help:expr;)*) => {
         /// All Zooid-specific metrics.
-        pub const OWN: &[Own] = &[$(Own {
+        pub const OWN: &[ZooidMetric] = &[$(ZooidMetric {
             name: stringify!($name),
             kind: MetricType::$kind,
             labels: $labels,

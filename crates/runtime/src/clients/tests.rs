@@ -1,14 +1,12 @@
 //! Tests over real sockets that stalled clients do not block other clients.
 
 use super::*;
-use crate::state::runtime_state::RuntimeState;
 use crate::state::testing;
 use crate::tasks::inbox::CoreMessage;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use zooid_config::internal::parse_extensions;
 use zooid_node::internal::Submission;
 use zooid_node::link::{CompletedRequest, SESSION_OPENED};
 use zooid_node::sessions::Session;
@@ -37,10 +35,9 @@ struct Client {
 impl ServerFixture {
     /// Starts a server with a node `/long`, whose data must queue when the budget is exhausted.
     async fn new() -> ServerFixture {
-        let server = testing::server(&[]);
+        let mut server = testing::server(&[]);
         let (sender, core) = unbounded_channel();
-        RuntimeState::new(sender, None, parse_extensions(server.config()), None)
-            .install(&server.shared);
+        Arc::get_mut(&mut server).unwrap().core = sender;
         let txn = Txn::Create(CreateTxn {
             path: "/long".into(),
             data: Some([7; 10_000].as_slice().into()),

@@ -41,7 +41,6 @@ pub fn set_memory_release(release: fn()) {
 
 /// A handle to the log thread.
 pub struct DiskThread {
-    pub(crate) shared: Arc<ServerState>,
     scrubber: Option<Scrubber>,
     jobs: Option<Sender<Job>>,
     thread: Option<JoinHandle<()>>,
@@ -184,7 +183,7 @@ impl DiskThread {
             },
         )?;
         let record_thread = scrubber.record_thread();
-        let (shared, stats) = (parts.shared.clone(), parts.stats.clone());
+        let stats = parts.stats.clone();
         let runtime = tokio::runtime::Handle::try_current().ok();
         let thread_id = Arc::new(OnceLock::new());
         let own_id = thread_id.clone();
@@ -216,7 +215,6 @@ impl DiskThread {
                 }
             })?;
         Ok(DiskThread {
-            shared,
             scrubber: Some(scrubber),
             jobs: Some(jobs),
             thread: Some(thread),

@@ -25,7 +25,6 @@ mod tests;
 mod views;
 mod whoami;
 
-use crate::state::Server;
 use auth::Principal;
 use metrics_history::SampleRing;
 use parking_lot::Mutex;
@@ -37,6 +36,7 @@ use zooid_http::axum::http::StatusCode;
 use zooid_http::axum::middleware::from_fn_with_state;
 use zooid_http::axum::routing::any;
 use zooid_proto::Jute;
+use zooid_runtime::Server;
 pub(crate) use zooid_runtime::security::visibility;
 
 /// The state that all handlers share.

@@ -5,7 +5,6 @@
 
 use super::auth::Principal;
 use super::problem::Problem;
-use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -27,6 +26,7 @@ use zooid_proto::client::{
 };
 use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
+use zooid_runtime::Server;
 use zooid_runtime::clients::await_turn;
 use zooid_tree::WatchType;
 

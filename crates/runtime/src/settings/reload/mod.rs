@@ -29,7 +29,6 @@ use crate::ensemble::config_files;
 use crate::security::logins;
 use crate::state::Server;
 use actions::SettingsState;
-use parking_lot::MutexGuard;
 use std::collections::BTreeSet;
 use std::hash::RandomState;
 use std::sync::Arc;

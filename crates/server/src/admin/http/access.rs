@@ -1,6 +1,5 @@
 //! Authenticates HTTP callers for all routes, and decides who may administer the server.
 
-use crate::state::Server;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
@@ -17,6 +16,7 @@ use zooid_node::internal::{policy_state, subtree_acls};
 use zooid_proto::admin::HTTP_USER;
 use zooid_proto::client::AuthPacket;
 use zooid_proto::records::{Acl, Id};
+use zooid_runtime::Server;
 
 /// The status and message of a rejection. The message matches Java's where possible.
 pub(crate) type AccessRejection = (StatusCode, &'static str);

@@ -21,9 +21,6 @@ use crate::admin::query::decoded;
 use crate::admin::value::Fields;
 use crate::api;
 use crate::console;
-use crate::net::listen::BoundPort;
-use crate::state::Server;
-pub use crate::state::SnapshotTransferMetrics;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -41,9 +38,12 @@ use tokio::task::spawn_blocking;
 use transfer::SnapshotTransfers;
 use zooid_config::{AdminHttps, Config};
 use zooid_http::{AcceptedProtocols, Caller, HttpServer, Options, axum};
+use zooid_runtime::Server;
+use zooid_runtime::net::listen::BoundPort;
 use zooid_runtime::net::rejection_log::RejectionLogLimiter;
 use zooid_runtime::resources::descriptors;
 use zooid_runtime::resources::memory_limit;
+pub use zooid_runtime::state::SnapshotTransferMetrics;
 
 /// The error of a command that requires a serving server.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";

@@ -1,8 +1,8 @@
 //! Answers the liveness, readiness and safe-to-stop probes.
 
 use crate::admin::member;
-use crate::state::Server;
 use zooid_config::Role as MemberRole;
+use zooid_runtime::Server;
 use zooid_runtime::admin::cluster;
 use zooid_zab::Role;
 

@@ -3,12 +3,12 @@
 use super::access::CallerInfo;
 use super::{json, json_response, refusal};
 use crate::admin::value::Fields;
-use crate::state::Server;
 use axum::body::{Body, to_bytes};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde_json::Value;
 use zooid_http::axum;
+use zooid_runtime::Server;
 use zooid_runtime::admin::shed::shed_connections;
 
 pub(super) const NAME: &str = "shed_connections";

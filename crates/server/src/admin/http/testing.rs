@@ -2,7 +2,6 @@
 
 use super::{LARGE_LISTING_ENTRIES, LARGE_LISTING_INTERVAL, router};
 use crate::admin::testing::{server, server_with};
-use crate::state::Server;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
 use parking_lot::Mutex;
@@ -15,6 +14,7 @@ use zooid_http::{Caller, axum};
 use zooid_node::auth::digest_of;
 use zooid_proto::records::{Acl, Id, perms};
 use zooid_proto::txn::{CreateTxn, SetAclTxn, Txn, TxnHeader};
+use zooid_runtime::Server;
 use zooid_runtime::settings::log_level::{self, LogLevel};
 use zooid_tree::Mode;
 

@@ -352,7 +352,7 @@ mod tests {
         admin_of(server(&["srvr"]))
     }
 
-    fn admin_of(server: Arc<crate::state::Server>) -> AdminState {
+    fn admin_of(server: Arc<zooid_runtime::Server>) -> AdminState {
         AdminState {
             listings: Default::default(),
             transfers: SnapshotTransfers::new(&server.config().admin),

@@ -6,7 +6,6 @@ use super::error::StreamError;
 use super::page::ChangePage;
 use super::restrictions::ReadRestrictions;
 use super::source::{PageSource, SourceStart};
-use crate::state::Server;
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use zooid_node::ConnWaker;
 use zooid_node::feed::committed;
+use zooid_runtime::Server;
 use zooid_runtime::resources::memory_limit;
 
 /// The memory limit for transactions and their events. Lagging readers fall back to the log.

@@ -86,7 +86,7 @@ impl Document {
     pub(super) fn finish(self) -> OpenApi {
         let info = InfoBuilder::new()
             .title("Zooid HTTP API")
-            .version(crate::VERSION)
+            .version(zooid_runtime::VERSION)
             .description(Some(
                 "Reads and writes znodes, and reports on the ensemble. ACLs and limits apply as on the client port.",
             ))

@@ -3,8 +3,6 @@
 use crate::api::problem::Problem;
 use crate::api::second_tree;
 use crate::api::visibility::ReadPermissions;
-use crate::backup;
-use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,6 +15,8 @@ use zooid_model::api::backups::{
     Span,
 };
 use zooid_model::id::HexId;
+use zooid_runtime::Server;
+use zooid_runtime::backup;
 use zooid_runtime::internal::may_reach;
 
 /// How long a listing is reused. Listing an object store costs time and money.

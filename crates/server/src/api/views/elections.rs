@@ -1,6 +1,5 @@
 //! `GET /v1/elections`: the epochs in the log, and this server's roles since it started.
 
-use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,6 +8,7 @@ use zooid_model::api::elections::{self as api, Elections, Epoch, RoleChange};
 use zooid_model::id::HexId;
 use zooid_node::feed;
 use zooid_proto::zxid::{counter, epoch};
+use zooid_runtime::Server;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log_reader::LogReader;
 use zooid_store::{DataDirs, OsFileSystem, StoreError};

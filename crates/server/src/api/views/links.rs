@@ -3,7 +3,6 @@
 use crate::api::problem::Problem;
 use crate::api::response::MAX_LIST_BYTES;
 use crate::api::visibility::ReadPermissions;
-use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use zooid_model::api::json_len;
@@ -13,6 +12,7 @@ use zooid_model::link::{END, Record, STOPPED_AFTER_MS, SWITCHING};
 use zooid_node::{ClockReading, closed};
 use zooid_proto::ErrorCode;
 use zooid_proto::reserved::{CLOSED, LINKS};
+use zooid_runtime::Server;
 use zooid_tree::{NodeRef, Tree};
 
 // Clients control the number and the size of these nodes, so all of them are bounded.

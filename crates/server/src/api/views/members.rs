@@ -1,6 +1,5 @@
 //! Serves `GET /v1/members`: the health verdict on a sample of all members.
 
-use crate::state::Server;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
@@ -12,6 +11,7 @@ use zooid_model::api::members::{self as wire, EnsembleState, MemberReport, Serve
 use zooid_model::id::HexId;
 use zooid_proto::members::Role;
 use zooid_proto::zxid::epoch;
+use zooid_runtime::Server;
 use zooid_runtime::admin::cluster;
 
 /// Limits how often requests can make this server query the others.

@@ -24,7 +24,6 @@ use super::problem::Problem;
 use super::query::Query;
 use super::response;
 use super::visibility::ReadPermissions;
-use crate::state::Server;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -47,6 +46,7 @@ use zooid_history::internal::{QUERY_PARAMETERS, Query as HistoryQuery};
 use zooid_http::axum;
 use zooid_model::id::parse_id;
 use zooid_proto::path;
+use zooid_runtime::Server;
 use zooid_tree::Mode;
 
 pub(super) fn routes() -> Router<Arc<ApiState>> {

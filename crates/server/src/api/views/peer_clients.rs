@@ -5,7 +5,6 @@
 
 use crate::admin::member;
 use crate::admin::peer_queries::{CandidateAddress, candidate_addresses};
-use crate::state::Server;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
@@ -21,6 +20,7 @@ use zooid_http::client::Request;
 use zooid_model::api::recipes::Recipes;
 use zooid_model::api::sessions::{Session, UnavailableMember};
 use zooid_model::id::parse_id;
+use zooid_runtime::Server;
 
 /// The limit for all queries to one member.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,12 +1,12 @@
 //! `GET /v1/subtree-acl`: the rules that cover a path.
 
 use crate::api::visibility::ReadPermissions;
-use crate::state::Server;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zooid_model::api::AclEntry;
 use zooid_node::acl::masked;
 use zooid_node::internal::{SubtreeRule, subtree_acls};
+use zooid_runtime::Server;
 use zooid_runtime::internal::may_reach;
 
 /// The subtree ACLs that cover a path.

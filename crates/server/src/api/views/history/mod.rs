@@ -15,7 +15,6 @@ pub(super) mod replay;
 
 use crate::api::problem::Problem;
 use crate::api::visibility::ReadPermissions;
-use crate::state::Server;
 use acl_history::{AclHistoryEvent, NodeIncarnation};
 use changes::{Change, Changes, MAX_DATA_BYTES, Operation};
 use parking_lot::Mutex;
@@ -34,6 +33,7 @@ use zooid_node::auth::{SUPER, user_of};
 use zooid_node::feed;
 use zooid_proto::ErrorCode;
 use zooid_proto::records::Acl;
+use zooid_runtime::Server;
 
 /// The maximum number of changes in a page.
 pub(super) const MAX_CHANGES: usize = 200;

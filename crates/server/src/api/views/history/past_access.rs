@@ -2,7 +2,6 @@
 
 use crate::api::changes::{ReadRestrictions, path_hash};
 use crate::api::visibility::ReadPermissions;
-use crate::state::Server;
 use std::cell::RefCell;
 use std::sync::Arc;
 use zooid_history::internal::{ReadAccess, ReplaySource};
@@ -10,6 +9,7 @@ use zooid_history::{EffectKind, parts};
 use zooid_node::acl::masked;
 use zooid_proto::Jute as _;
 use zooid_proto::records::Acl;
+use zooid_runtime::Server;
 use zooid_runtime::internal::may_reach;
 
 /// The number of denying ACL changes that are remembered. Beyond it, the last ACL of every deleted node counts as unknown.

@@ -4,7 +4,6 @@ use super::past_access::PastAccess;
 use crate::api::problem::Problem;
 use crate::api::second_tree;
 use crate::api::visibility::ReadPermissions;
-use crate::state::Server;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,6 +17,7 @@ use zooid_model::api::json_len;
 use zooid_node::auth::SUPER;
 use zooid_node::{ServingMode, feed};
 use zooid_proto::ErrorCode;
+use zooid_runtime::Server;
 use zooid_runtime::internal::{count_denied_read, may_reach};
 use zooid_runtime::resources::memory_limit;
 

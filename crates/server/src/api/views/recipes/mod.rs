@@ -4,12 +4,12 @@ mod names;
 
 use crate::api::response::MAX_LIST_BYTES;
 use crate::api::visibility::ReadPermissions;
-use crate::state::Server;
 pub(super) use names::WaitQueue;
 use serde_json::{Map, Value};
 use zooid_model::api::recipes::{Recipe, RecipeKind, RecipeMember, Recipes, ServiceInstance};
 use zooid_model::api::{RawJson, json_len};
 use zooid_model::id::HexId;
+use zooid_runtime::Server;
 use zooid_tree::Tree;
 
 /// The maximum number of nodes that one request scans, which takes a fraction of a second.

@@ -4,7 +4,6 @@ pub(super) mod close;
 
 use super::recipes;
 use crate::api::visibility::ReadPermissions;
-use crate::state::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use zooid_model::api::sessions::{
@@ -13,6 +12,7 @@ use zooid_model::api::sessions::{
 use zooid_model::id::HexId;
 use zooid_node::sessions::Session;
 use zooid_node::{ConnHandle, audit};
+use zooid_runtime::Server;
 use zooid_zab::ConnId;
 
 /// The largest page.
