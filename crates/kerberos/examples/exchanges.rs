@@ -4,7 +4,6 @@
 //! `exchanges accept SERVICE KEYTAB` and `exchanges connect SERVICE [CLIENT KEYTAB]` run one side,
 //! which reads and writes one hexadecimal token per line. After `kinit`, `connect` needs no keytab.
 
-use std::fmt::Write;
 use std::process::ExitCode;
 
 use zooid_kerberos::{Login, Service};

@@ -6,7 +6,6 @@ use super::encode::Encode as _;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use std::collections::VecDeque;
-use std::io::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_history::{EffectKind, NodeMode, parts};
