@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::sessions::password;
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, LogAppend, ServerCore, ServerState,

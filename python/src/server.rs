@@ -10,8 +10,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tracing_subscriber::EnvFilter;
 use zooid_config::{Config, ConfigSources, WarningSeverity};
-use zooid_runtime::internal::test_settings::{CLIENT_PORT_ONLY, MEMBER, SERVER};
 use zooid_runtime::net::filtered_socket::Filters;
+use zooid_runtime::startup::test_settings::{CLIENT_PORT_ONLY, MEMBER, SERVER};
 use zooid_test::PartitionSwitch;
 
 /// Returns the default settings of a server for tests.

@@ -2,9 +2,9 @@
 //!
 //! Every allocation runs code of the crate that declares the allocator, so that crate must be optimised.
 
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
+mod pages;
+
+pub use pages::{disable_huge_pages, release_freed_memory};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -7,16 +7,20 @@
 
 use crate::catalog::{Catalog, RestoreChain, Retention, TimelineCheckpoint, TimelineEntry};
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
+use crate::coverage::LogCoverage;
 use crate::error::BackupError;
 use crate::index::Detail;
 use crate::keys::EncryptionKeys;
 use crate::log_segment::LogSegment;
 use crate::names::{BackupObject, Timeline};
+use crate::point_in_time::PointInTime;
 use crate::replay::{UnpackSummary, check, replay};
 use crate::repository::Repository;
+use crate::retention::FullListing;
 use crate::retention::{PruneResult, prune, verify};
 use crate::unpack::unpack;
 use std::io::Read;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use zooid_store::DataDirs;
 use zooid_store::layout::ZxidFile;
@@ -99,7 +103,7 @@ impl Archive {
     }
 
     /// Reads a timeline's checkpoint and its details. Without a checkpoint, the details are empty.
-    pub(crate) async fn read_details(
+    pub async fn read_details(
         &self,
         timeline: &Timeline,
     ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
@@ -180,7 +184,7 @@ impl Archive {
     }
 
     /// Stores a checkpoint with its details, as the timeline's newest.
-    pub(crate) async fn write_details(
+    pub async fn write_details(
         &self,
         timeline: &Timeline,
         checkpoint: StoredCheckpoint,
@@ -263,5 +267,129 @@ impl Archive {
                 "the operation was cancelled: {error}"
             ))),
         })
+    }
+
+    /// Builds a catalog in bounded memory: one segment, which is no object, stands for each range of the log. This call blocks.
+    pub fn outline(&self) -> Result<Catalog, BackupError> {
+        self.inner.catalog(Detail::Ranges)
+    }
+
+    /// Adds the newest objects to an [`outline`]. Returns `None` if a new one is needed. This call blocks.
+    pub fn extend_outline(&self, known: &Catalog) -> Result<Option<Catalog>, BackupError> {
+        self.inner.extend_catalog(known)
+    }
+
+    /// Builds a catalog that has only the log for restoring `at`, or the end of a timeline. This call blocks.
+    pub fn catalog_at(
+        &self,
+        at: &PointInTime,
+        timeline: Option<&Timeline>,
+    ) -> Result<Catalog, BackupError> {
+        self.inner.catalog_at(at, timeline)
+    }
+
+    /// Passes the segments of a timeline that begin after a zxid to `visit`. This call blocks.
+    pub fn visit_segments(
+        &self,
+        timeline: &Timeline,
+        after: i64,
+        visit: &mut dyn FnMut(&BackupObject),
+    ) -> Result<(), BackupError> {
+        self.inner.visit_segments(timeline, after, &mut |segment| {
+            visit(&segment);
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Passes the objects of a timeline to `visit`, in slices that can be replayed alone. This call blocks.
+    pub fn visit_slices(
+        &self,
+        entry: &TimelineEntry,
+        max_segments: usize,
+        visit: &mut dyn FnMut(TimelineEntry) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        self.inner.visit_slices(entry, max_segments, visit)
+    }
+
+    /// Returns the timelines after `after`, in the order of their names.
+    pub async fn list_timelines(
+        &self,
+        after: Option<&Timeline>,
+    ) -> Result<Vec<Timeline>, BackupError> {
+        let after = after.cloned();
+        self.blocking(move |inner| inner.timelines(after.as_ref()))
+            .await
+    }
+
+    /// Returns the snapshots of the zxid `from` and later ones, oldest first.
+    pub async fn list_snapshots(
+        &self,
+        timeline: &Timeline,
+        from: i64,
+    ) -> Result<Vec<BackupObject>, BackupError> {
+        let timeline = timeline.clone();
+        self.blocking(move |inner| inner.snapshots(&timeline, from))
+            .await
+    }
+
+    /// Returns what the segments that begin between two zxids cover.
+    pub async fn list_log(
+        &self,
+        timeline: &Timeline,
+        after: i64,
+        upto: i64,
+    ) -> Result<LogCoverage, BackupError> {
+        let timeline = timeline.clone();
+        self.blocking(move |inner| inner.log_coverage(&timeline, after, upto))
+            .await
+    }
+
+    /// Returns a blocking job that lists a whole timeline and applies retention to it. It does not delay [`replace_keys`].
+    pub fn retention_job(
+        &self,
+        timeline: Timeline,
+        keep: Retention,
+        now_ms: i64,
+    ) -> impl FnOnce() -> Result<(FullListing, Result<PruneResult, BackupError>), BackupError> + use<>
+    {
+        let repository = Repository::clone(&self.inner);
+        move || crate::retention::list_and_prune(&repository, &timeline, &keep, now_ms)
+    }
+
+    /// The keys with which it encrypts and decrypts.
+    pub fn keys(&self) -> &EncryptionKeys {
+        &self.inner.keys
+    }
+
+    /// Stores the checkpoint after the one that this handle has last read or written, for a caller that holds the lease.
+    pub async fn append_checkpoint(
+        &self,
+        timeline: &Timeline,
+        checkpoint: StoredCheckpoint,
+        details: CheckpointDetails,
+    ) -> Result<(), BackupError> {
+        let timeline = timeline.clone();
+        self.blocking(move |inner| inner.append_checkpoint(&timeline, (checkpoint, details)))
+            .await
+    }
+
+    /// Replaces the keys, and returns whether the recipients have changed. New recipients are refused while the handle has a
+    /// clone: a late upload with the old keys could pass for one with the new keys.
+    pub fn replace_keys(&mut self, keys: EncryptionKeys) -> Result<bool, BackupError> {
+        let has_changed = keys.names() != self.inner.keys.names();
+        match Arc::get_mut(&mut self.inner) {
+            Some(inner) => inner.keys = keys,
+            None if has_changed => {
+                let why = "the new keys apply once a running transfer ends; if this persists, check backup.location";
+                return Err(BackupError::Usage(why.to_owned()));
+            }
+            None => {}
+        }
+        Ok(has_changed)
+    }
+
+    /// Tells sets of recipients apart. It is not a cryptographic hash.
+    pub fn key_fingerprint(&self) -> u32 {
+        crc32fast::hash(String::from_iter(self.inner.keys.names()).as_bytes())
     }
 }

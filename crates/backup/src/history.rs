@@ -77,7 +77,7 @@ impl History {
 
     /// Opens a backup location, and keeps the objects of one history: that of the data in `dirs`, or else of the
     /// timeline that covers `at`.
-    pub(crate) fn select(
+    pub fn select(
         place: &str,
         key_file: Option<&Path>,
         dirs: Option<&DataDirs>,

@@ -5,6 +5,7 @@
 //! After a change of keys, a restore still needs the old ones until a snapshot with the new ones is stored.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use zooid_model::id::HexId;
@@ -124,4 +125,10 @@ fn is_encrypted(entry: &TimelineEntry) -> bool {
         .into_iter()
         .chain(entry.pieces.last());
     newest.any(|object| object.encrypted)
+}
+
+/// Reads a key file that the server also reads at startup. Returns `None` for a pipe, which can be read only once.
+pub fn reread_keys(file: &Path) -> Option<Result<EncryptionKeys, BackupError>> {
+    let is_pipe_or_device = file.exists() && !file.is_file() && !file.is_dir();
+    (!is_pipe_or_device).then(|| EncryptionKeys::read(Some(file)))
 }

@@ -15,8 +15,6 @@
 //!
 //! The default features `cloud` and `encryption` add object stores and age encryption.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 mod archive;
 mod bucket_url;
 mod catalog;
@@ -24,14 +22,11 @@ mod checkpoint;
 mod checkpoint_objects;
 mod checkpoint_store;
 #[allow(missing_docs)]
-mod continuous;
+pub mod continuous;
 mod coverage;
 mod error;
 mod history;
 mod index;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod key_history;
 #[cfg(feature = "encryption")]
 mod keys;
@@ -73,15 +68,25 @@ pub use catalog::{
     Catalog, LastTransaction, RestorableRange, RestoreChain, Retention, TimelineCheckpoint,
     TimelineEntry,
 };
+pub use checkpoint::{CheckpointDetails, Contents};
 pub use checkpoint::{StoredCheckpoint, TOOL_WRITER};
+pub use coverage::{Gap, LogCoverage};
 pub use error::BackupError;
+pub use error::{is_read_failure, needs_other_key};
+pub use history::Extent;
 pub use history::{BackupLogItem, BackupLogReader, History};
+pub use key_history::reread_keys;
+pub use key_history::{KeyHistory, KeyRange, require_encryption};
 pub use keys::EncryptionKeys;
+pub use local_log::is_logged;
 pub use local_log::{last_before as last_logged_before, payload_time};
 pub use log_segment::LogSegment;
+pub use names::EpochHistory;
 pub use names::{BackupObject, BackupObjectKind, Timeline};
 pub use point_in_time::{PointInTime, PointInTimeError};
 pub use replay::UnpackSummary;
 pub use restore_marker::{RENEWED_EPOCHS, RESTORED, restored_from};
+pub use retention::FullListing;
 pub use retention::PruneResult;
+pub use timeline_relations::TimelineRelations;
 pub use transfer::transferred_bytes;

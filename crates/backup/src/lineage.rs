@@ -21,8 +21,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use zooid_model::id::{HexId, parse_hex, parse_id};
 use zooid_proto::zxid::{counter, epoch, make};
-use zooid_store::internal::has_gap;
 use zooid_store::layout::{LOG, SNAPSHOT, zxid_of};
+use zooid_store::tail::has_gap;
 use zooid_store::{AtomicFile, DataDirs, OsFileSystem, record};
 
 use crate::error::{BackupError, IoAction};

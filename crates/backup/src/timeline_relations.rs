@@ -12,7 +12,6 @@
 
 use std::collections::BTreeMap;
 
-use zooid_proto::internal::divergence;
 use zooid_proto::zxid::epoch;
 
 use crate::archive::Archive;
@@ -167,7 +166,8 @@ impl<'a> TimelineRelations<'a> {
             let end = entry.mark.as_ref().map_or(0, |mark| mark.zxid);
             (self.history(entry), end)
         };
-        divergence(history(one), history(other))
+        let ((one, end), (other, other_end)) = (history(one), history(other));
+        one.divergence(end, other, other_end)
     }
 
     /// Whether `newest` has recently taken the place of another ensemble's timeline without a restore, as it does

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use clap::Args;
 use zooid_ops::administrator::Administrator;
-use zooid_options::internal::split;
 use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
 
 use crate::executor::block_on;
@@ -65,7 +64,9 @@ impl AdminArgs {
 
     pub(crate) fn connection(&self) -> anyhow::Result<Connection> {
         match self.names_local_member() {
-            true => without_current_context(split(&self.connection).1),
+            true => without_current_context(
+                (self.connection.server.as_deref(), &self.connection.session).1,
+            ),
             false => self.connection.resolve(),
         }
     }

@@ -7,8 +7,7 @@ use zooid_client::internal::is_srv;
 use zooid_client::{Error, ErrorCode, FailedAttempt};
 use zooid_options::context::ContextFile;
 use zooid_options::context_file_path;
-use zooid_proto::defaults;
-use zooid_proto::internal::connect_reason as reason;
+use zooid_proto::{connect_reason as reason, defaults};
 
 pub(crate) const LOG_IN: &str =
     "The ensemble requires a login: pass --sasl USER, --kerberos or an administrator's --context.";

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use zooid_bench::{BenchConfig, BenchResult, Operation, report};
 use zooid_model::units;
-use zooid_ops::internal::locate::first_serving;
+use zooid_ops::locate::first_serving;
 use zooid_options::{Connection, SessionArgs, SettingOrigin};
 use zooid_probe::diagnose_port;
 

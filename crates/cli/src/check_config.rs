@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use zooid_backup::internal::reread_keys;
+use zooid_backup::reread_keys;
 use zooid_config::{Config, ConfigSources, Problem, Warning, WarningSeverity};
 use zooid_server::StartError;
 use zooid_store::StoreError;

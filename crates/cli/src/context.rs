@@ -6,7 +6,6 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use zooid_options::context::{Context, ContextFile};
-use zooid_options::internal::plaintext_recipients;
 
 use crate::output::{print, print_error, print_json};
 
@@ -72,7 +71,7 @@ pub(crate) fn run(args: ContextArgs) -> anyhow::Result<ExitCode> {
     let path = zooid_options::context_file_path()?;
     match args.action {
         ContextCommand::Add { context, force } => {
-            let (name, recipients) = (context.name.clone(), plaintext_recipients(&context));
+            let (name, recipients) = (context.name.clone(), context.plaintext_recipients());
             ContextFile::update(&path, |file| {
                 let mut replaced = file.clone();
                 replaced.add(*context.clone(), true)?;

@@ -3,18 +3,18 @@
 use std::io::{IsTerminal as _, stderr};
 
 use zooid_client::internal::is_srv;
-use zooid_ops::internal::vacated;
 use zooid_ops::membership::PreparedChange;
 use zooid_options::context::{Context, ContextFile};
-use zooid_options::internal::{moved_to, replace, selection, split};
 use zooid_options::{ConnectionArgs, context_file_path};
 
 use crate::output::print_error;
 
 /// Updates the context that `args` selects. `members` says whether each address serves, which a new one must.
 pub(crate) fn follow(args: &ConnectionArgs, members: &[(String, bool)]) {
-    let (None, session) = split(args) else { return };
-    let Some((selected, _)) = selection(session).filter(|(servers, _)| !is_srv(servers)) else {
+    let (None, session) = (args.server.as_deref(), &args.session) else {
+        return;
+    };
+    let Some((selected, _)) = session.selection().filter(|(servers, _)| !is_srv(servers)) else {
         return;
     };
     let old = zooid_client::servers(&selected).unwrap_or_default();
@@ -35,7 +35,7 @@ pub(crate) fn outdated_by(change: &PreparedChange) -> Vec<(Context, Vec<String>)
     let all = file
         .contexts()
         .iter()
-        .map(|it| (it.clone(), vacated(change, &it.server)));
+        .map(|it| (it.clone(), change.vacated(&it.server)));
     all.filter(|(_, vacated)| !vacated.is_empty()).collect()
 }
 
@@ -63,10 +63,10 @@ fn load() -> ContextFile {
 
 /// Returns whether the context was changed. A read-only context file does not fail a command.
 fn save(old: &Context, servers: &[String]) -> bool {
-    let (Some(new), Ok(path)) = (moved_to(old, servers), context_file_path()) else {
+    let (Some(new), Ok(path)) = (old.moved_to(servers), context_file_path()) else {
         return false;
     };
-    let saved = ContextFile::update(&path, |file| replace(file, old, new));
+    let saved = ContextFile::update(&path, |file| file.replace(old, new));
     if saved.is_ok() && stderr().is_terminal() {
         print_error(&format!(
             "zooid: updated the context {}: {}",

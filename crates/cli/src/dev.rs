@@ -10,13 +10,13 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 use zooid_model::terminal::escape;
 use zooid_ops::dev::{DevEnsemble, DevMember};
-use zooid_ops::internal::start_dev_ensemble;
 use zooid_ops::platform;
 use zooid_ops::shell::quote;
 use zooid_options::context::{Context, ContextFile};
 
 use crate::output::{print, print_error};
-use crate::text::{ColumnAlignment::Text, key_value, table};
+use crate::text::ColumnAlignment::Text;
+use crate::text::{key_value, table};
 
 const CONTEXT: &str = "dev";
 
@@ -62,7 +62,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<ExitCode> {
 
 async fn serve(args: &DevArgs) -> Result<()> {
     let warn = |text: &str| print_error(&format!("zooid: warning: {}", escape(text)));
-    let mut ensemble = start_dev_ensemble(args.port, &args.set, warn, || {
+    let mut ensemble = DevEnsemble::start_with(args.port, &args.set, warn, || {
         let mut command = Command::new(platform::current_exe());
         command.arg0("zooid").arg("dev-member");
         command

@@ -6,16 +6,15 @@ use std::time::SystemTime;
 
 use anyhow::Context as _;
 use clap::Args;
-use flate2::{Compression, write::GzEncoder};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use zooid_config::{ConfigSources, examine, properties};
 use zooid_health::{
     CheckOutcome, Diagnosis, DiagnosisInputs, Finding, Level, Status, Survey, redact_config,
     redact_metrics,
 };
-use zooid_ops::internal::{
-    check_founder, check_listen_on_all, check_readable_secrets, open_subtrees,
-};
-use zooid_probe::internal::check_exposure;
+use zooid_ops::{check_founder, check_listen_on_all, check_readable_secrets, open_subtrees};
+use zooid_probe::check_exposure;
 use zooid_runtime::security::certificates::TlsContexts;
 use zooid_store::AtomicFile;
 
@@ -76,7 +75,7 @@ fn doctor(args: &DoctorArgs) -> anyhow::Result<u8> {
     let (survey, plaintext, open) = block_on(async {
         let survey = args.ensemble.survey(&mut prober, member.as_ref()).await;
         let plaintext = check_exposure(&prober, &survey).await;
-        let open = open_subtrees(&survey, admin, prober.security()).await;
+        let open = open_subtrees::scan(&survey, admin, prober.security()).await;
         (survey, plaintext, open)
     })?;
     let verdict = survey.evaluate();

@@ -11,19 +11,16 @@ use clap::Args;
 use serde::Serialize;
 use zooid_client::Options;
 use zooid_config::ConfigSources;
-use zooid_node::Settings;
-use zooid_node::internal::{Depth, Selection, select};
 use zooid_node::recover::Recovery;
+use zooid_node::{Depth, Selection, Settings};
 use zooid_options::Connection;
-use zooid_probe::DEFAULT_TIMEOUT;
-use zooid_probe::internal::observe;
+use zooid_probe::{DEFAULT_TIMEOUT, observe};
 use zooid_proto::records::Acl;
 use zooid_store::recover::recover;
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, read_file};
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem};
-use zooid_subtree::Walker;
-use zooid_subtree::internal::estimate_usage;
 use zooid_subtree::usage::{Size, Usage};
+use zooid_subtree::{Walker, estimate_usage};
 
 use crate::memory_args::MemoryArgs;
 use crate::progress::ProgressBar;
@@ -218,7 +215,7 @@ fn from_file(file: &Path, args: &DuArgs, usage: &mut Usage) -> anyhow::Result<St
             ..config.settings.clone()
         };
         let mut recovery = Recovery::new(&settings, |_| {});
-        select(&mut recovery, &selection);
+        recovery.select(&selection);
         recover(&OsFileSystem, &dirs, &options, &mut recovery)?;
         anyhow::Ok(recovery.finish()?.tree)
     };

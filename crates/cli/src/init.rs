@@ -58,7 +58,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<ExitCode> {
     );
     let mut ensemble = NewEnsemble::new(&args.hosts, &args.config_dir, &args.data_dir)?;
     (ensemble.tls, ensemble.quorum_sasl) = (args.tls, args.quorum_sasl);
-    zooid_ops::internal::set_behind_nat(&mut ensemble, args.behind_nat);
+    ensemble.is_behind_nat = args.behind_nat;
     let name = &args.name;
     let dir = args.dir.as_deref().unwrap_or(Path::new(name));
     ensemble.create(dir, |files| {

@@ -10,8 +10,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use zooid_model::units::seconds;
 use zooid_node::limits::{Action, Rule, Subject};
-use zooid_ops::internal::{LimitPreview, canonical_subject, is_mistyped_network};
-use zooid_ops::limits;
+use zooid_ops::{LimitPreview, canonical_subject, is_mistyped_network, limits};
 
 use crate::admin_args::{AdminArgs, warn_of_members};
 use crate::output::{print, print_error, print_json};

@@ -188,10 +188,8 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
 
 fn main() -> ExitCode {
     #[cfg(feature = "jemalloc")]
-    zooid_runtime::storage::disk::set_memory_release(
-        zooid_allocator::internal::release_freed_memory,
-    );
-    zooid_runtime::internal::load_trees_in_parallel();
+    zooid_runtime::storage::disk::set_memory_release(zooid_allocator::release_freed_memory);
+    zooid_runtime::load_trees_in_parallel();
     let words = argv::normalize(std::env::args_os().collect());
     match parse(&words) {
         Ok(cli) => exit_code(run(cli.command.unwrap_or(Command::Serve(cli.serve)))),

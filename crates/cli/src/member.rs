@@ -8,8 +8,7 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
 use serde_json::json;
-use zooid_ops::internal::membership::{addresses, already_done, prepare};
-use zooid_ops::membership::{Change, MAX_INVITATION_TTL, Roster};
+use zooid_ops::membership::{Change, MAX_INVITATION_TTL, PreparedChange, Roster};
 
 use crate::admin_args::AdminArgs;
 use crate::context_update;
@@ -155,7 +154,7 @@ pub(crate) fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
 
 fn list(admin: AdminArgs, json: bool) -> anyhow::Result<()> {
     let roster = admin.run(Roster::read)?;
-    admin.update_context(addresses(&roster));
+    admin.update_context(&roster.addresses);
     let members = roster.list();
     if json {
         return Ok(print_json(&members)?);
@@ -185,12 +184,12 @@ fn apply(change: &Change, invitation: InvitationArgs, args: ChangeArgs) -> anyho
     args.admin.run(async |admin| {
         let roster = Roster::read(admin).await?;
         if !args.dry_run {
-            args.admin.update_context(addresses(&roster));
+            args.admin.update_context(&roster.addresses);
         }
-        if let Some(state) = already_done(&roster, change) {
+        if let Some(state) = roster.already_done(change) {
             return Ok(finish(&[], false, None, &format!("Nothing to do: {state}.\n"))?);
         }
-        let mut prepared = prepare(admin, roster, change, ca_dir.as_deref()).await?;
+        let mut prepared = PreparedChange::with_roster(admin, roster, change, ca_dir.as_deref()).await?;
         if prepared.enables_reconfig() && !args.enable_reconfig && !args.dry_run {
             ensure!(
                 tokio::task::spawn_blocking(confirm_reconfig).await?,
@@ -198,7 +197,7 @@ fn apply(change: &Change, invitation: InvitationArgs, args: ChangeArgs) -> anyho
                  without a restart"
             );
             // A member may have failed while the question was open.
-            prepared = prepare(admin, Roster::read(admin).await?, change, ca_dir.as_deref()).await?;
+            prepared = PreparedChange::with_roster(admin, Roster::read(admin).await?, change, ca_dir.as_deref()).await?;
         }
         let plan = prepared.describe();
         if !args.json {

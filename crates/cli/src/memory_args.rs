@@ -1,7 +1,7 @@
 //! The option and the advice of the commands that hold a tree in memory.
 
 use clap::Args;
-use zooid_runtime::internal::{MemoryWatchdog, require_memory_for_tree};
+use zooid_runtime::{MemoryWatchdog, require_memory_for_tree};
 use zooid_store::DataDirs;
 
 use crate::output::print_error;

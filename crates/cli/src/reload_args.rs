@@ -4,10 +4,7 @@ use anyhow::ensure;
 use clap::Args;
 use serde_json::json;
 use zooid_model::terminal::escape;
-use zooid_ops::internal::UpdateOutcome;
-use zooid_ops::internal::reload::{
-    accept_policy, changes_policy, commit, lifted_rules, policy_plan, reaches_skipped,
-};
+use zooid_ops::UpdateOutcome;
 use zooid_ops::reload::{Change, Edits, LockedOutClient, Plan, Reload, Scope};
 
 use crate::admin_args::{AdminArgs, warn_of_members};
@@ -50,7 +47,7 @@ impl ReloadOptions {
         };
         self.admin.run(async |admin| {
             let reload = Reload::plan(admin, Edits::default(), scope).await?;
-            let accepted = accept_policy(&reload, admin).await?;
+            let accepted = reload.accept_policy(admin).await?;
             for (member, why) in reload.skipped.iter().filter(|it| !accepted.contains(&it.0)) {
                 print_error(&escape(&format!("Skipped {member}: {why}")));
             }
@@ -88,7 +85,7 @@ impl ReloadOptions {
                 sections.iter().for_each(|(key, _, lines)| object[key] = json!(lines));
                 print_json(&object)
             };
-            let lifted = lifted_rules(&reload).join(" and ");
+            let lifted = Vec::from_iter(reload.lifted_rules()).join(" and ");
             let is_allowed = reload.locked_out() == 0 && lifted.is_empty() || self.force;
             match self.json {
                 true if is_allowed => {}
@@ -104,7 +101,7 @@ impl ReloadOptions {
                 "nothing was changed: {} would be locked out. Give each a valid login, or add --force",
                 counted(reload.locked_out(), "client")
             );
-            if mode != Mode::DryRun && !commit(&reload, admin, mode == Mode::ResetPolicy).await? && changes_policy(&reload) {
+            if mode != Mode::DryRun && !reload.commit(admin, mode == Mode::ResetPolicy).await? && reload.changes_policy() {
                 print_error(
                     "There is no quorum, or a member runs another release, so only these members' files have the change. Repeat it \
                      on any skipped member, and again once all members run this release, so that new hosts get it too.",
@@ -161,14 +158,16 @@ fn sections(reload: &Reload, shows_settings: bool) -> [Section; 6] {
         .map(|(member, why)| format!("{member}: {why}"));
     let warnings = merged(reload, |plan| plan.warnings.clone());
     let settings = merged(reload, |plan| {
-        let all = policy_plan(plan)
+        let all = plan
+            .policy
+            .as_ref()
             .filter(|_| shows_settings)
             .into_iter()
             .flat_map(|it| &it.sources);
         all.map(|(key, (value, source))| format!("{key}={value} ({source})"))
             .collect()
     });
-    let skipped_title = match reaches_skipped(reload) {
+    let skipped_title = match reload.reaches_skipped() {
         true => "Skipped (a member with this release gets the change when it returns)",
         false => "Skipped (repeat the change there later)",
     };

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use zooid_config::examine;
 use zooid_ops::reset::Reset;
-use zooid_store::internal::copy_locations;
+use zooid_store::kept;
 
 use crate::server_config::ServeArgs;
 use crate::{output, repair_output};
@@ -64,12 +64,12 @@ pub(crate) fn run(args: ResetArgs) -> anyhow::Result<ExitCode> {
         )
     } else {
         let outcome = match reset.run()? {
-            Some(copy) => format!("The data is preserved in {}", copy_locations(&copy)),
+            Some(copy) => format!("The data is preserved in {}", kept::locations(&copy)),
             None => format!("{dir} has no data"),
         };
         format!("{outcome}. At its next start, a member synchronises from the leader.")
     };
-    let kept = zooid_ops::internal::kept_by(&reset).unwrap_or_default();
+    let kept = reset.membership().unwrap_or_default();
     output::print(&format!("{report}\n{}", repair_output::members(&kept)))?;
     Ok(ExitCode::SUCCESS)
 }

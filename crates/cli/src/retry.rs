@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zooid_client::internal::is_temporary;
 use zooid_client::{Error, ErrorCode};
-use zooid_ops::internal::locate::has_alarm;
+use zooid_ops::locate::has_alarm;
 use zooid_options::Connection;
 
 use crate::advice;

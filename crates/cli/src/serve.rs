@@ -1,15 +1,14 @@
 //! `zooid serve`: loads the configuration, initialises logging, and runs the server until a signal stops it.
 
-use crate::logging;
 use crate::output::LossyLogWriter;
-use crate::signals;
+use crate::{logging, signals};
 use std::process::ExitCode;
 use zooid_config::{ActiveValues, ConfigSources, WarningSeverity};
 
 /// Runs a server and returns the process exit code. `level` overrides the configured log level.
 pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
     #[cfg(feature = "jemalloc")]
-    zooid_allocator::internal::disable_huge_pages();
+    zooid_allocator::disable_huge_pages();
     let (mut loaded, values) = match ActiveValues::load(sources) {
         Ok(loaded) => loaded,
         Err(error) => {
@@ -52,7 +51,7 @@ pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
     );
     let ended = runtime.block_on(async {
         let stop = signals::stop()?;
-        zooid_server::internal::serve(loaded.config, values, stop).await
+        zooid_server::serve_process(loaded.config, values, stop).await
     });
     // Do not wait for the remaining connection tasks: they end with the process.
     runtime.shutdown_background();

@@ -56,14 +56,14 @@ fn resume_pending(sources: &ConfigSources) -> anyhow::Result<()> {
     if let Some(reset) = config.as_ref().map(Reset::new).filter(Reset::is_requested)
         && let Some(copy) = reset.run()?
     {
-        let dir = zooid_store::internal::copy_locations(&copy);
+        let dir = zooid_store::kept::locations(&copy);
         output::LossyLogWriter::write_fatal(&format!(
             "reset this server as requested; its data is preserved in {dir}"
         ));
     }
     config
         .iter()
-        .try_for_each(zooid_ops::internal::finish_reset)
+        .try_for_each(|it| zooid_ops::reset::Reset::new(it).finish_at_start())
 }
 
 /// Adds the settings of the server's environment scripts, and returns their umask.

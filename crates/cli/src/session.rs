@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
-use zooid_health::internal::MAX_SESSIONS;
+use zooid_health::MAX_SESSIONS;
 use zooid_ops::administrator::Administrator;
-use zooid_ops::internal::session_history;
+use zooid_ops::session_history;
 use zooid_ops::sessions::{self, Selector};
 
 use crate::admin_args::{AdminArgs, warn_of_members};
@@ -137,7 +137,7 @@ pub(crate) fn run(args: SessionArgs) -> anyhow::Result<ExitCode> {
             let (all, failures) =
                 admin.run(async |admin| sessions::list(admin, sessions.as_ref()).await)?;
             warn_of_members(&failures);
-            let is_current = !zooid_ops::internal::lacks_quorum(&failures);
+            let is_current = !zooid_ops::sessions::lacks_quorum(&failures);
             match json {
                 _ if all.is_empty() && !is_current => {}
                 true => print_json(&all)?,

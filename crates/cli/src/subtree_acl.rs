@@ -12,8 +12,9 @@ use anyhow::{Context as _, anyhow, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use zooid_model::terminal::escape;
-use zooid_ops::internal::subtree_acls::{self, RuleFile, RuleRequest, describe_denial, mode_name};
-use zooid_runtime::internal::{AclEntry, SubtreeAclView};
+use zooid_ops::subtree_acls;
+use zooid_ops::subtree_acls::{RuleFile, RuleRequest, describe_denial, mode_name};
+use zooid_runtime::{AclEntry, SubtreeAclView};
 use zooid_subtree::acl;
 
 use crate::admin_args::{AdminArgs, warn_of_members};

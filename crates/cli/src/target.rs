@@ -6,8 +6,7 @@ use anyhow::anyhow;
 use clap::Args;
 use zooid_config::{Config, examine};
 use zooid_ops::administrator::Administrator;
-use zooid_ops::internal::locate;
-use zooid_options::internal::{selection, split};
+use zooid_ops::locate;
 use zooid_options::{Connection, ConnectionArgs, SessionArgs, SettingOrigin};
 use zooid_probe::hosts;
 use zooid_proto::defaults;
@@ -77,7 +76,7 @@ impl<'a> Target<'a> {
         positional: Option<&'a str>,
         args: &'a ConnectionArgs,
     ) -> anyhow::Result<Target<'a>> {
-        let (flag, session) = split(args);
+        let (flag, session) = (args.server.as_deref(), &args.session);
         if let (Some(positional), Some(flag)) = (positional, flag) {
             anyhow::bail!("the servers are given twice: {positional} and --server {flag}");
         }
@@ -144,19 +143,28 @@ impl<'a> Target<'a> {
     pub(crate) fn is_selected(self) -> bool {
         self.config.is_some()
             || self.servers.is_some()
-            || selection(self.session).is_none_or(|(_, origin)| origin != SettingOrigin::Default)
+            || self
+                .session
+                .selection()
+                .is_none_or(|(_, origin)| origin != SettingOrigin::Default)
     }
 
     /// Addresses and `--context` take precedence over the file.
     pub(crate) fn selecting_file(self) -> Option<&'a Path> {
-        let has_context_flag =
-            || selection(self.session).is_some_and(|(_, origin)| origin == SettingOrigin::Flag);
+        let has_context_flag = || {
+            self.session
+                .selection()
+                .is_some_and(|(_, origin)| origin == SettingOrigin::Flag)
+        };
         self.config
             .filter(|_| self.servers.is_none() && !has_context_flag())
     }
 
     fn context_lists_member(self, file: &Path) -> bool {
-        let listed = selection(self.session).and_then(|(servers, _)| hosts::parse(&servers).ok());
+        let listed = self
+            .session
+            .selection()
+            .and_then(|(servers, _)| hosts::parse(&servers).ok());
         let found = hosts::from_file(file).unwrap_or_default();
         listed
             .iter()

@@ -6,7 +6,6 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 use zooid_config::ConfigSources;
 use zooid_ops::verify::{LogReport, RepairState, Report, StartupState, verify_with_repairs};
-use zooid_store::internal::preserved_locations;
 use zooid_store::layout::{LOCK_FILE, ZxidFile};
 use zooid_store::{DataDirs, OsFileSystem};
 
@@ -100,8 +99,7 @@ fn render(report: &Report, repair: &RepairState, dirs: &DataDirs) -> String {
         };
         format!(
             "preserved {} ({} bytes): {content}",
-            preserved_locations(copy),
-            copy.bytes
+            &copy.locations, copy.bytes
         )
     }));
     lines.extend(

@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use zooid_proto::connect_reason::NO_ANSWER;
 use zooid_proto::filter::FilterError;
-use zooid_proto::internal::connect_reason::NO_ANSWER;
 
 use crate::stream::is_refusal;
 use crate::transport::{Dialer, Transport};

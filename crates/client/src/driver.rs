@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
-use zooid_proto::internal::connect_reason;
+use zooid_proto::connect_reason;
 use zooid_proto::ops::Request;
 
 use crate::connect::{ConnectFailure, connect_any, describe_io_error, dial, shuffle, within};
@@ -88,7 +88,6 @@ pub(crate) struct SessionStatus {
     /// Identifies the current connection or, while there is none, the next one.
     pub(crate) connection: u64,
     /// Whether the current or last connection has the administrator's rights.
-    #[cfg_attr(not(feature = "internal"), allow(dead_code))]
     pub(crate) is_administrator: bool,
 }
 

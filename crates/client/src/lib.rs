@@ -52,7 +52,6 @@ mod client;
 mod driver;
 mod error;
 mod identify;
-#[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;
 #[doc = include_str!("examples.md")]

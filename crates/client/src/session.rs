@@ -19,7 +19,7 @@ use zooid_proto::client::{
     AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, SaslRequest,
     WatcherEvent, xid,
 };
-use zooid_proto::internal::connect_reason::{HTTP_PORT, NO_ANSWER, SASL_TIMEOUT};
+use zooid_proto::connect_reason::{HTTP_PORT, NO_ANSWER, SASL_TIMEOUT};
 use zooid_proto::ops::Request;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 

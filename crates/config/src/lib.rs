@@ -17,12 +17,7 @@
 //! | `reload` | the next configuration of a running server |
 //! | `reports` | the comparison with Apache ZooKeeper, and the reference |
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 pub mod container;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod keys;
 mod load;
 mod os;
@@ -42,17 +37,31 @@ pub use keys::released_keys::{KeySpec, find};
 pub use keys::security_keys::is_unknown_security_key;
 pub use keys::table::MANUAL_NAMES;
 pub use keys::table::released::{KEYS, Key};
+pub use load::configured_membership;
+pub use load::read_membership;
 pub use load::{
     ConfigCheckReport, ConfigSources, LoadedConfig, ValidationResult, check, check_with,
     config_file_from_environment, examine,
 };
 pub use os::{environment, may_exist};
+pub use overrides::edits_file::EDITS_FILE;
+pub use overrides::member_sources::{
+    ChangeSet, MemberSources, OverriddenLine, describe_saved, password_text_under,
+};
+pub use overrides::policy::{
+    PasswordMode, Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_access_setting,
+    is_replicated, is_stricter,
+};
+pub use overrides::precedence::{Changes, Lines, comparable_hash};
 pub use overrides::reloadable::OVERRIDES_FILE;
+pub use overrides::reloadable::USERS_FILE;
+pub use overrides::saved_files::{LAST_READ_FILE, PASSWORD_FILE_KEY, SavedFiles, has_marker};
 pub use parsing::flags::{SCRIPT_VARIABLES, SystemProperty};
 pub use parsing::jvm::{SystemProperties, builtin_property};
 pub use parsing::rewrite::{with_dynamic_file, with_dynamic_file_for, with_setting};
 pub use problem::{ConfigError, Problem, PropertySource, ValueOrigin, Warning, WarningSeverity};
 pub use reload::active_values::{ActiveValues, ReloadedConfig, SettingChange, check_reloadable};
+pub use reload::member_config::{MemberConfig, PolicyConflict};
 pub use reports::compare::{JavaSettings, SettingDifference, SettingImpact};
 pub use reports::exposure::exposure;
 pub use reports::java_defaults::{DefaultDifference, default_differences};
@@ -63,6 +72,7 @@ pub use sections::auth::AuthSettings;
 pub use sections::backup::{BackupConfig, BackupWriterChoice};
 pub use sections::config::{Config, FourLetterWords, LogConfig, PurgeConfig, SnapshotConfig};
 pub use sections::ensemble::EnsembleConfig;
+pub use sections::ensemble::MembershipError;
 pub use sections::extensions::Extensions;
 pub use sections::metrics::{MetricsConfig, MetricsProvider};
 pub use sections::quorum_sasl::{
@@ -71,6 +81,11 @@ pub use sections::quorum_sasl::{
 pub use sections::sasl::{SaslConfig, SaslCredentials, SaslCredentialsError};
 pub use sections::settings::{ClientLimits, DigestAlgorithm, Settings, ThrottleSettings};
 pub use sections::stored_membership::stored_membership_path;
+pub use sections::stored_membership::{
+    CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, highest_stored_id,
+    list_as_observer, membership_file, read_stored_versions, stored_members, void_marker,
+    void_versions,
+};
 pub use sections::tls::{
     ClientAuth, ClientsTls, MembersTls, OutboundStores, StoreConfig, TlsConfig,
 };

@@ -1,7 +1,11 @@
 //! Loads a configuration from its sources and collects all errors and warnings.
 
+use crate::sections::ensemble;
+use crate::sections::ensemble::MembershipError;
+use crate::sections::stored_membership::MembershipChoice;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use zooid_proto::members::Membership;
 
 use crate::container::{ImageConfig, Setting};
 use crate::keys::table::Key;
@@ -475,6 +479,19 @@ fn sort(values: &mut Values) {
 
 fn counted(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Returns the membership of the server whose configuration `file` has this text.
+pub fn read_membership(file: &Path, text: &[u8]) -> Result<Membership, MembershipError> {
+    ensemble::read_for_tool(&mut values_of(file, text), file)
+}
+
+/// Returns the membership in the text of a configuration, and whether it applies.
+pub fn configured_membership(config: &Config) -> (Membership, MembershipChoice) {
+    let file = config.file.as_deref();
+    let mut values = values_of(file.unwrap_or("".as_ref()), config.initial_text.as_bytes());
+    values.joins.clone_from(&config.joins);
+    ensemble::choose(&values, file, &config.data_dir, config.settings.reconfig)
 }
 
 #[cfg(test)]

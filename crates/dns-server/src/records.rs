@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use zooid_dns::Instance;
-use zooid_dns::internal::is_only_instance;
 use zooid_recipes::internal::is_reading;
 use zooid_recipes::{CacheStatus, Change, Node, TreeCache};
 
@@ -62,7 +61,7 @@ impl<'a> RecordUpdater<'a> {
 
     fn set(&mut self, service: &str, id: &str, instance: Option<Instance>) {
         let is_served = instance.is_some();
-        if !is_served && is_only_instance(&self.responder.services(), service, id) {
+        if !is_served && self.responder.services().is_only_instance(service, id) {
             let removal = (id.to_owned(), Some(Instant::now() + SUCCESSOR_TIMEOUT));
             self.deferred.entry(service.to_owned()).or_insert(removal);
         } else if !self.responder.set(service, id, instance) {

@@ -71,7 +71,7 @@ impl Responder {
     }
 
     pub(crate) fn set_incomplete(&self, is_incomplete: bool) {
-        zooid_dns::internal::set_incomplete(&mut self.services_mut(), is_incomplete);
+        self.services_mut().is_incomplete = is_incomplete;
     }
 
     /// Reads the data of an instance.

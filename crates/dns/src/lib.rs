@@ -15,9 +15,6 @@
 //! - `answer`: query decoding and response encoding
 
 mod answer;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod load_balancing;
 mod names;
 mod query;

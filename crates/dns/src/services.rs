@@ -141,7 +141,7 @@ pub struct Services {
     /// A change counter, which is the SOA serial.
     pub(crate) serial: u32,
     /// Whether services may exist that could not be read.
-    pub(crate) is_incomplete: bool,
+    pub is_incomplete: bool,
 }
 
 impl Services {
@@ -226,6 +226,12 @@ impl Services {
             Some(owner) => nodes.get(owner),
             None => nodes.get(label).or_else(|| nodes.values().next()),
         }
+    }
+
+    /// Whether removing this instance would remove its service.
+    pub fn is_only_instance(&self, service: &str, id: &str) -> bool {
+        let found = label(service).and_then(|it| self.labels.get(&it)?.get(service));
+        found.is_some_and(|it| it.instances.keys().eq([id]))
     }
 }
 

@@ -119,7 +119,7 @@ pub struct SessionWatchCount {
 type ReportPair<'a> = (&'a ServerReport, &'a ServerReport);
 
 /// Compares two samples that were taken `seconds` apart.
-pub(crate) fn between(before: &Survey, after: &Survey, seconds: f64) -> Activity {
+pub fn between(before: &Survey, after: &Survey, seconds: f64) -> Activity {
     let earlier = |member: &MemberSample| {
         let same = before
             .members

@@ -294,6 +294,9 @@ impl fmt::Display for BackupHealth {
     }
 }
 
+/// Replaces a backup error that only an administrator may read.
+pub const HIDDEN_BACKUP_ERROR: &str = "ask as an administrator, or see its log";
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zooid_zab::internal::QuorumView;
+use zooid_zab::QuorumView;
 
 use crate::agreement::voters;
 use crate::ensemble::member_name;

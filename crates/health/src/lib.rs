@@ -3,7 +3,6 @@
 //! A caller collects one [`ServerReport`] per member into a [`Survey`] and calls [`Survey::evaluate`]. `zooid status`,
 //! `top`, `doctor`, `/stopz` and `GET /v1/members` differ only in how they collect the reports.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
 mod access;
 pub mod activity;
 mod agreement;
@@ -15,9 +14,6 @@ mod ensemble;
 mod finding;
 mod impairments;
 mod integrity;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod limits;
 mod member_facts;
 mod metrics;
@@ -44,14 +40,26 @@ mod wait;
 mod whitelist;
 mod witnesses;
 
+pub use access::PolicyWait;
+pub use access::{REFUSES_CLIENTS, srvr_refuses_clients};
 pub use agreement::current_memberships;
 pub use backup::BackupHealth;
+pub use backup::HIDDEN_BACKUP_ERROR;
+pub use backup::{BackupStatus, backup_health};
+pub use consistency::rolling_checks;
 pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs};
+pub use elections::last_election;
 pub use elections::{LastElection, Leadership};
 pub use ensemble::{MemberSample, MemberSummary, SIZES, colocated_client_port, lag};
+pub use finding::merge;
 pub use finding::{Finding, Level, merge as merge_findings, worst};
+pub use impairments::impaired_voters;
 pub use integrity::srvr_data_fault;
+pub use integrity::{explain_data_fault, unexplained_failure};
+pub use member_facts::{MemberFacts, member_mode};
 pub use metrics::Metrics;
+pub use observation::Observation;
+pub use priorities::{LeaderPriorities, leader_priorities};
 pub use quorum::Presence;
 pub use redact::{redact_config, redact_metrics};
 pub use report::{
@@ -59,9 +67,20 @@ pub use report::{
     ServerImplementation, ServerReport, Version, conf_membership, parse_conf, parse_digests,
     parse_srvr, srvr_mode, srvr_zxid,
 };
+pub use report::{STARTING_QUERY, STARTING_REPLY};
+pub use resources::has_capacity_alarm;
 pub use roster::RosterEntry;
+pub use self_report::{AccessReport, BackupReport, IsolationReport, PasswordReport};
 pub use self_report::{FullReport, ReportRequest, SelfReport};
+pub use session_history::{
+    ConnectionEnd, ConnectionRecord, EndCause, EndRecord, EndedSessions, MAX_SESSIONS, MemberEvent,
+    MemberEventKind, MemberRecords, ReadSessions, Record, RecordSource, SessionClients,
+    SessionEndKind, SessionEvidence, SessionFilter, find_ended, find_sessions,
+};
 pub use status::Status;
 pub use survey::Survey;
+pub use survey::{SurveyBuilder, observations_mut};
 pub use verdict::{HealthState, MemberVerdict, Verdict};
+pub use wait::{SENDS_NO_VOTE, Wait, WaitFacts, WaitReason};
 pub use whitelist::WHITELIST;
+pub use whitelist::refused_words;

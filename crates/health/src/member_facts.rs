@@ -1,8 +1,7 @@
 //! Derives a member's report on the quorum from its Zab state. The server and the simulator both call it.
 
 use zooid_proto::members::Membership;
-use zooid_zab::internal::QuorumView;
-use zooid_zab::{Role, Status};
+use zooid_zab::{QuorumView, Role, Status};
 
 use crate::quorum_report::QuorumReport;
 use crate::self_report::SelfReport;

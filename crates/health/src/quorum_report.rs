@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use zooid_zab::internal::{MemberView, QuorumView};
+use zooid_zab::{MemberView, QuorumView};
 
 /// What a member has observed of the quorum.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

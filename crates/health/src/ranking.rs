@@ -38,7 +38,7 @@ pub struct Load {
 }
 
 /// Reads the rankings from the members' metrics. Apache ZooKeeper has none.
-pub(crate) fn rankings(survey: &Survey) -> Rankings {
+pub fn rankings(survey: &Survey) -> Rankings {
     let clients = |metric| combine(survey, metric, "client", f64::add);
     let mut client_loads = loads(
         &clients("hot_client_cost_per_second"),

@@ -48,22 +48,23 @@ pub struct SelfReport {
     pub distrusted: BTreeMap<i64, String>,
     /// `None` from a release that ignores the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) access: Option<AccessReport>,
+    pub access: Option<AccessReport>,
     /// `None` without a backup location, and from release 0.1.1.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) backup: Option<BackupReport>,
+    pub backup: Option<BackupReport>,
     /// `db.autocreate` or a reset keeps it from founding an ensemble, at least while a voter is absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_uninitialised: bool,
+    pub is_uninitialised: bool,
     /// Why it does not serve. It is `None` from releases before 0.1.3.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) wait: Option<Wait>,
+    pub wait: Option<Wait>,
     /// `None` from a standalone server, and from releases before 0.1.4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) quorum: Option<QuorumReport>,
-    pub(crate) events: Vec<ServerEvent>,
+    /// Its recent elections, alarms and other events.
+    pub events: Vec<ServerEvent>,
     /// For each member that it has been in contact with: when that ended in Unix milliseconds, or `None` while it lasts.
-    pub(crate) contacts: BTreeMap<i64, Option<i64>>,
+    pub contacts: BTreeMap<i64, Option<i64>>,
 }
 
 /// The access rules that a member enforces.

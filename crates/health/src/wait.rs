@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use zooid_zab::internal::JoinFailure;
+use zooid_zab::JoinFailure;
 
 use crate::ensemble::member_name;
 

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use zooid_proto::internal::is_policy;
 use zooid_proto::records::Acl;
+use zooid_proto::reserved::is_policy;
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_tree::Tree;
 

@@ -12,16 +12,11 @@
 //! - [`AuditIndex`]: the client of each session
 //! - `undo`, with the feature of that name: reverts a transaction
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 mod access;
 mod audit;
 mod budget;
 mod diff;
 mod effects;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod node;
 mod query;
 mod reader;
@@ -38,21 +33,30 @@ mod tracker;
 pub mod undo;
 mod wire;
 
+pub use access::ReadAccess;
 pub use audit::{AuditIndex, AuditedClient};
 pub use budget::SizeLimit;
+pub use budget::{BudgetExceeded, ReplayBudget};
 pub use diff::diff;
 pub use effects::{
     EffectKind, EphemeralOwners, NodeEffect, NodeEffectIter, NodeMode, effects, operation_name,
     parts,
 };
 pub use node::{ChangeKind, Node, NodeChange};
+pub use query::{
+    LoggedTransaction, PastNode, Query, QuerySummary, Record, ReplaySource, UndoRefusal,
+};
 pub use reader::{LocalLog, LogItem, ReadItem, TransactionReader};
+pub use replay::replay_selected;
 pub use replay::{
     ChainError, HistoryEvent, Transaction, TreeAt, Visitor, replay_chain, replay_exact_chain,
     replay_verified_chain,
 };
 pub use restore::{NodeState, RestoreAction, RestorePreview, restore_action};
 pub use segment::{Segment, SegmentItem};
+pub use sources::UnavailablePoint;
 pub use sources::{NoHistoryError, Sources, TransactionNotFound};
 pub use storage::{ReadError, Snapshot, Storage, TimeSeekResult};
 pub use tracker::NodeTracker;
+pub use wire::{QUERY_PARAMETERS, ReplayRecord, ReplayResult};
+pub use zooid_node::{Depth, Selection};

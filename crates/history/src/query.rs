@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::bail;
 use zooid_backup::PointInTime;
 use zooid_model::api::session_history::SessionClient;
-use zooid_node::internal::{Depth, Selection};
+use zooid_node::{Depth, Selection};
 use zooid_proto::records::Stat;
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_store::DataDirs;

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
 use zooid_backup::{Archive, BackupError, RestoreChain};
-use zooid_node::Settings;
-use zooid_node::internal::{Selection, select};
 use zooid_node::recover::Recovery;
+use zooid_node::{Selection, Settings};
 use zooid_proto::txn::{LogEntry, Txn, TxnHeader};
 use zooid_store::recover::{EntryLocation, RecoveryTarget as _};
 use zooid_tree::Tree;
@@ -89,7 +88,7 @@ fn recovery(extended_types: bool, digest: bool, selection: &Selection) -> Recove
         ..Settings::default()
     };
     let mut recovery = Recovery::new(&settings, |_| {});
-    select(&mut recovery, selection);
+    recovery.select(selection);
     recovery
 }
 
@@ -291,4 +290,14 @@ pub(crate) fn rebuild(
         ChainError::Backup(BackupError::Damaged { .. }) => replay(false).map_err(|_| error),
         error => Err(error),
     })
+}
+
+/// Builds the selected part of a restore point's tree. Also returns whether the chain's snapshot is inexact there.
+pub fn replay_selected(
+    archive: &Archive,
+    chain: &RestoreChain,
+    selection: &Selection,
+    verifies_digests: bool,
+) -> Result<(TreeAt, bool), ChainError> {
+    rebuild(archive, chain, selection, None, verifies_digests)
 }

@@ -4,8 +4,8 @@ use std::io::ErrorKind::NotFound;
 use std::path::PathBuf;
 
 use zooid_backup::{BackupLogItem, History as Backup};
-use zooid_store::internal::has_gap;
 use zooid_store::log_reader::LogReader;
+use zooid_store::tail::has_gap;
 use zooid_store::{DataDirs, OsFileSystem, StoreError};
 
 use crate::storage::{MAX_ENTRY_BYTES, ReadError, Storage, is_empty_range};

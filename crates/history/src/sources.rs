@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::{anyhow, bail};
-use zooid_backup::internal::Extent;
-use zooid_backup::{PointInTime, payload_time};
-use zooid_node::internal::{Depth, Selection};
+use zooid_backup::{Extent, PointInTime, payload_time};
+use zooid_node::{Depth, Selection};
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_proto::zxid::counter;
 use zooid_store::{DataDirs, OsFileSystem};
@@ -85,11 +84,7 @@ impl Sources {
     }
 
     /// Like [`Sources::tree_at`], but the tree may lack the nodes that are not selected.
-    pub(crate) fn selected_at(
-        &self,
-        at: &PointInTime,
-        selection: &Selection,
-    ) -> anyhow::Result<TreeAt> {
+    pub fn selected_at(&self, at: &PointInTime, selection: &Selection) -> anyhow::Result<TreeAt> {
         selected_at(&self.open(at)?, at, selection)
     }
 
@@ -107,7 +102,7 @@ impl Sources {
     }
 
     /// Like [`Sources::walk`], for a filter that accepts only selected paths.
-    pub(crate) fn walk_selected(
+    pub fn walk_selected(
         &self,
         (after, upto): (&PointInTime, &PointInTime),
         selection: &Selection,
@@ -140,7 +135,8 @@ impl Sources {
         snapshots.last().is_some_and(|oldest| oldest.zxid() <= zxid)
     }
 
-    pub(crate) fn dirs(&self) -> Option<DataDirs> {
+    /// The data directories among the sources.
+    pub fn dirs(&self) -> Option<DataDirs> {
         let dir = self.data_dir.as_deref()?;
         let canonical = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
         let dir = DataDirs::outer(&canonical).unwrap_or(dir);

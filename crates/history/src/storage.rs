@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::bail;
-use zooid_backup::internal::{Extent, open_history};
-use zooid_backup::{BackupError, BackupObject, History as Backup, PointInTime, payload_time};
+use zooid_backup::{
+    BackupError, BackupObject, Extent, History, History as Backup, PointInTime, payload_time,
+};
 use zooid_config::BackupConfig;
-use zooid_node::internal::with_verified_boundaries;
+use zooid_node::with_verified_boundaries;
 use zooid_proto::zxid::counter;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log_reader::LogReader;
@@ -116,7 +117,7 @@ impl Storage {
     }
 
     /// Returns a storage that lists only what a reader needs of the backup to continue after `zxid`.
-    pub(crate) fn for_reading_after(&self, zxid: i64) -> Result<Storage, StoreError> {
+    pub fn for_reading_after(&self, zxid: i64) -> Result<Storage, StoreError> {
         // A member that has received a snapshot keeps its older ones, but its log does not continue them.
         let usable = self.oldest_local_snapshot()?.unwrap_or(i64::MAX)..=zxid;
         let local = self.snapshots()?.into_iter().map(|it| it.zxid());
@@ -156,8 +157,9 @@ impl Storage {
         else {
             return Ok(None);
         };
-        let open =
-            || open_history(url, key_file.as_deref(), self.dirs(), at, *extent).map_err(Arc::new);
+        let open = || {
+            History::select(url, key_file.as_deref(), self.dirs(), at, *extent).map_err(Arc::new)
+        };
         match self.backup.get_or_init(open) {
             Ok(backup) => Ok(Some(backup)),
             Err(error) => Err(ReadError::Backup(error.clone())),

@@ -4,17 +4,14 @@ use crate::{
     HistoryEvent, Node, NodeChange, Segment, SegmentItem, Sources, Storage, Transaction, TreeAt,
 };
 use std::path::Path;
-use zooid_backup::PointInTime;
-use zooid_backup::{Archive, EncryptionKeys, LogSegment, Timeline};
+use zooid_backup::{Archive, EncryptionKeys, LogSegment, PointInTime, Timeline};
 use zooid_proto::provenance::Provenance;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::{LogEntry, Txn, TxnHeader};
 use zooid_proto::zxid::make;
-use zooid_store::DataDirs;
-use zooid_store::OsFileSystem;
 use zooid_store::log::{LogBatch, LogOptions, LogWriter};
 use zooid_store::log_reader::LogReader;
-use zooid_store::record;
+use zooid_store::{DataDirs, OsFileSystem, record};
 
 fn java(fixture: &str) -> Sources {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/java-3.9.5");
@@ -446,7 +443,7 @@ fn the_oldest_snapshot_is_one_that_the_log_continues() {
 /// Selects each path in turn, in each depth, and compares what is promised with the whole tree.
 #[test]
 fn a_selection_has_the_same_nodes_as_the_whole_tree() {
-    use crate::internal::{Depth, Selection};
+    use crate::{Depth, Selection};
     let mut omitted = 0;
     for fixture in ["standalone-all/data", "ensemble/s2/data"] {
         let sources = java(fixture);
@@ -485,8 +482,7 @@ fn a_selection_has_the_same_nodes_as_the_whole_tree() {
 
 #[test]
 fn a_member_replays_only_within_its_budget() {
-    use crate::SizeLimit;
-    use crate::internal::{BudgetExceeded, Query, Record, ReplayBudget, ReplaySource};
+    use crate::{BudgetExceeded, Query, Record, ReplayBudget, ReplaySource, SizeLimit};
     use std::time::{Duration, Instant};
     let sources = java("standalone-all/data");
     let (digests, dirs) = (digests(&sources), sources.dirs().unwrap());

@@ -7,7 +7,7 @@ use zooid_backup::PointInTime;
 use zooid_model::api::session_history::SessionClient;
 use zooid_model::api::{self, AclEntry, Encoding};
 use zooid_model::id::{HexId, parse_id};
-use zooid_node::internal::Depth;
+use zooid_node::Depth;
 use zooid_proto::records::{Stat, StatPersisted};
 
 use crate::node::{Node, NodeChange};

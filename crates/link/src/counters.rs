@@ -7,8 +7,7 @@ use std::collections::HashMap;
 
 use zooid_client::{Client, Error};
 use zooid_proto::path::{name, parent};
-use zooid_subtree::internal::{check_distant_raise, is_distant};
-use zooid_subtree::sequence::{CounterFailure, Counters, next_number, suffix};
+use zooid_subtree::sequence::{CounterFailure, Counters, check_distant_raise, next_number, suffix};
 use zooid_subtree::{MAX_IN_FLIGHT, ReadFields, read_nodes};
 
 use crate::map::PathMap;
@@ -134,7 +133,7 @@ impl CounterGapPolicy {
     pub(crate) fn check(self, failures: &[CounterFailure]) -> anyhow::Result<()> {
         let gaps: Vec<_> = failures
             .iter()
-            .filter(|it| is_distant(it))
+            .filter(|it| it.is_distant())
             .cloned()
             .collect();
         match self == CounterGapPolicy::Ignore || gaps.is_empty() {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
-use zooid_proto::internal::BLOCKED;
+use zooid_proto::admin::BLOCKED;
 
 /// Why a request has failed.
 #[derive(Debug)]

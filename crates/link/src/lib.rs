@@ -7,9 +7,6 @@
 //! | run a link | [`supervisor`] (active instance, retries), [`direct`] (the replication loop), [`metrics`] |
 //! | operate a link | [`status`], [`verify`], [`switchover`], [`promote`]; `subtree_acls` finds the rules that the target lacks |
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 pub mod acls;
 pub mod change;
 mod clock;
@@ -22,9 +19,6 @@ mod fence;
 mod fingerprints;
 mod handover;
 mod http;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod location;
 pub mod map;
 pub mod metrics;
@@ -51,6 +45,7 @@ pub use acls::AclPolicy;
 pub use change::{Change, Kind, NodeLifetime};
 pub use clock::now_ms;
 pub use counters::SourceCounters;
+pub use counters::{CounterGapError, CounterGapPolicy, LaggingSequenceCounter};
 pub use events::Event;
 pub use handover::CleanupReport;
 pub use map::PathMap;
@@ -58,7 +53,9 @@ pub use mirror::{SupersededError, Target};
 pub use nodes::SourceNodeClient;
 pub use options::{ConflictPolicy, EphemeralPolicy, TargetOptions};
 pub use progress::Progress;
+pub use request::get_json;
 pub use session::{create_link_node, ensemble_id};
 pub use source::{Source, SourceUpdate};
 pub use stream::{SourceEndpoints, Stream, StreamEndReason, StreamOptions, StreamUpdate};
+pub use subtree_acls::{RuleCopy, RuleMonitor, RuleWarning, check_rules};
 pub use trust::TrustedIdentities;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use zooid_client::internal::is_administrator;
 use zooid_client::{Client, Security};
-use zooid_proto::internal::rule_list::{RULE_LIST, RuleList};
+use zooid_proto::rule_list::{RULE_LIST, RuleList};
 use zooid_proto::{Jute as _, Reader};
 
 use crate::nodes::SourceNodeClient;

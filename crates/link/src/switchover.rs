@@ -166,10 +166,8 @@ impl Switchover<'_> {
         self.dry_run_with(CounterGapPolicy::Refuse).await
     }
 
-    pub(crate) async fn dry_run_with(
-        &self,
-        gaps: CounterGapPolicy,
-    ) -> Result<Plan, SwitchoverError> {
+    /// Plans the switchover without changing anything.
+    pub async fn dry_run_with(&self, gaps: CounterGapPolicy) -> Result<Plan, SwitchoverError> {
         let (link, options) = self.load().await?;
         self.check_source(std::future::pending()).await?;
         let plan = async {
@@ -205,7 +203,8 @@ impl Switchover<'_> {
         self.run_with(CounterGapPolicy::Refuse, stop).await
     }
 
-    pub(crate) async fn run_with(
+    /// Performs the switchover, unless `stop` completes first.
+    pub async fn run_with(
         &self,
         gaps: CounterGapPolicy,
         stop: impl Future<Output = ()>,

@@ -70,7 +70,7 @@ pub async fn verify(
 }
 
 /// Like [`verify`], and also returns the counters that are too far behind for the link's usual delay to explain.
-pub(crate) async fn verify_with_counters(
+pub async fn verify_with_counters(
     members: &SourceEndpoints,
     target: &Client,
     name: &str,

@@ -5,9 +5,8 @@ use crate::node::{NOW, REPLY_HEADER_BYTES, STAT_BYTES, connect, handshake, set_f
 use crate::samples::{self, NODES};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use zooid_node::internal::{RequestSink, RequestSource, Submission};
 use zooid_node::member::{Member, MemberOutput};
-use zooid_node::{ClockReading, Conn, ServerState, Settings};
+use zooid_node::{ClockReading, Conn, ServerState, Settings, Submission};
 use zooid_zab::{ConnId, Effect, Input, PeerSettings, RecoveredPeerState, Role};
 
 const MEMBERS: usize = 3;

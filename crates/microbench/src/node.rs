@@ -6,12 +6,12 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
-use zooid_config::internal::{Policy, SubtreeAcl};
-use zooid_node::internal::{RequestSink, RequestSource, Submission, replace_policy, subtree_acls};
+use zooid_config::{Policy, SubtreeAcl};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
+    Submission, replace_policy,
 };
 use zooid_proto::Writer;
 use zooid_proto::client::{
@@ -94,7 +94,7 @@ impl ServerFixture {
             assert_eq!(tree.apply(&header, &txn, &mut ()).err, 0);
         }
         let world = ServerFixture::around(tree);
-        assert!(subtree_acls(&world.shared).is_some());
+        assert!(world.shared.subtree_acls().is_some());
         world
     }
 
@@ -141,7 +141,7 @@ impl ServerFixture {
         self.core.durable(durable.expect("something was written"));
         assert!(!self.core.advance(), "one call applies so few");
         // An event and the reply each wake the connection.
-        let has_event = zooid_node::internal::pending_events(self.conn.link()) > 0;
+        let has_event = self.conn.link().pending_events() > 0;
         assert_eq!(self.core.take_woken().len(), 1 + usize::from(has_event));
         self.receive(&[]);
         assert_eq!(black_box(&self.out).len(), expected);

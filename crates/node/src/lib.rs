@@ -22,15 +22,10 @@
 //! Once the transaction is durable, the core applies it under the tree's write lock and posts the
 //! watch events and the reply to mailboxes. The driver then wakes those connections.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 mod access;
 mod clients;
 pub mod conn;
 pub mod core;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod member;
 mod metrics;
 mod persistence;
@@ -49,11 +44,43 @@ pub use time::ClockReading;
 pub use zooid_config::{DigestAlgorithm, Settings};
 
 // The folders are private, so these are the only public paths of their modules.
+pub use access::auth::assumed::assumed_identities;
+pub use access::local_token::LocalToken;
+pub use access::policy_node::{policy_writer, read_policy, replace_policy};
+pub use access::subtree_acls::{
+    AccessExplanation, AccessLoss, AclCheck, AclSource, ClientLosses, DenialCount, Holding,
+    LastDenial, MAX_RULE_PATHS, RuleChange, SubtreeAcls, SubtreeRule, describe_client,
+    explain_access, explain_unmatchable, validate_rule, validate_rule_syntax,
+};
+pub use access::subtree_requests::RequestCounts;
 pub use access::{acl, administrators, audit, auth, limit_rules as limits, write_fences as closed};
+pub use clients::account::active::ActiveLimits;
+pub use clients::account::demand::{Demand, demands};
+pub use clients::account::watches::required_watch_bytes;
+pub use clients::handle::close_cause::CloseCause;
+pub use clients::sessions::events::{
+    ConnectionSummary, SessionEnd, SessionEvent, SessionEvents, detect_unnamed_login,
+    users as connection_users,
+};
+pub use clients::sessions::passwords::{
+    MemberSupport, PasswordSetting, PasswordState, has_secret_password,
+};
 pub use clients::{account, handle as link, keeper, scheduler, sessions, throttle};
+pub use conn::submission::Submission;
 pub use metrics::{cost, ensemble_stats, hottest, namespaces, operations, ranking, stages, stats};
+pub use persistence::disk::disk_job;
+pub use persistence::disk::space::{LargeWrite, SpaceProvider};
+pub use persistence::feed::boundary::with_verified_boundaries;
+pub use persistence::first_write::is_unused;
+pub use persistence::log_transfer::encode_log;
+pub use persistence::recover::loader::{BatchExecutor, set_batch_executor};
+pub use persistence::recover::selection::{Depth, Selection};
+pub use persistence::transfer::guarded::GuardedNodes;
 pub use persistence::{
     backlog, disk, expected_files as storage, feed, log, provenance, recover, scrub, snapshot,
     startup, transfer,
 };
+pub use state::leader_priority::LeaderPriority;
+pub use state::shared::access_change::AccessChange;
+pub use state::shared::policy::{PolicyState, set_password_support, waive_session_secret};
 pub use state::{capacity, live_config, service, shared};

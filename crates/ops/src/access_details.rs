@@ -3,13 +3,10 @@
 use std::collections::BTreeMap;
 
 use zooid_client::Security;
-use zooid_health::internal::{
-    HIDDEN_BACKUP_ERROR, access_of, backup_of, observations_mut, set_access, set_backup,
-};
-use zooid_health::{ReportRequest, SelfReport, Survey};
+use zooid_health::{HIDDEN_BACKUP_ERROR, ReportRequest, SelfReport, Survey, observations_mut};
 use zooid_probe::{DEFAULT_TIMEOUT, control};
+use zooid_runtime::ListUsers;
 use zooid_runtime::control::Operation as _;
-use zooid_runtime::internal::ListUsers;
 
 use crate::administrator::Administrator;
 
@@ -17,7 +14,7 @@ use crate::administrator::Administrator;
 /// `for_java` includes the findings of a rollback to Apache ZooKeeper.
 pub async fn add_access_details(survey: &mut Survey, admin: Administrator, for_java: bool) {
     let serving = survey.reports().filter(|(one, _)| one.report.is_ok());
-    let all = Vec::from_iter(serving.filter_map(|(_, own)| access_of(own)));
+    let all = Vec::from_iter(serving.filter_map(|(_, own)| own.access.as_ref()));
     let lacks_details = all.iter().filter(|one| one.rules.is_empty()).any(|one| {
         one.fingerprint != all[0].fingerprint
             || one.conflict.is_some()
@@ -27,7 +24,7 @@ pub async fn add_access_details(survey: &mut Survey, admin: Administrator, for_j
             || for_java && one.differs_under_java
     });
     let hides_backup_error = (survey.reports())
-        .filter_map(|(_, own)| backup_of(own)?.error.as_deref())
+        .filter_map(|(_, own)| own.backup.as_ref()?.error.as_deref())
         .any(|error| error == HIDDEN_BACKUP_ERROR);
     if (lacks_details || hides_backup_error)
         && let Ok((replies, _)) = admin.gather(&ReportRequest::default()).await
@@ -40,10 +37,10 @@ pub async fn add_access_details(survey: &mut Survey, admin: Administrator, for_j
                 .iter_mut()
                 .filter_map(|one| one.own.as_mut());
             if let (Some(own), Some(access)) =
-                (reports.find(|own| own.id == full.id), access_of(&full))
+                (reports.find(|own| own.id == full.id), full.access.as_ref())
             {
-                set_access(own, access.clone());
-                set_backup(own, backup_of(&full).cloned());
+                own.access = Some(access.clone());
+                own.backup = full.backup.as_ref().cloned();
             }
         }
     }

@@ -15,13 +15,11 @@ use zooid_config::Config;
 use zooid_node::administrators::{LOCAL, hash};
 use zooid_node::auth::SUPER;
 pub use zooid_probe::control::CallError;
-use zooid_probe::internal::with_secure_port;
 use zooid_probe::{ProbeDepth, Prober, control};
 use zooid_proto::admin::AdminSecret;
 use zooid_runtime::control::Operation;
 use zooid_runtime::control::credentials::{ListCredentials, ListedCredential};
-use zooid_runtime::internal::read_current_token;
-use zooid_runtime::security::admin_token::TOKEN_FILE;
+use zooid_runtime::security::admin_token::{AdminToken, TOKEN_FILE};
 
 use crate::credentials;
 
@@ -93,7 +91,7 @@ impl Administrator {
     /// # Errors
     /// The token or a store cannot be read.
     pub fn local(config: Config, tls: Option<Tls>) -> anyhow::Result<Administrator> {
-        let token = read_current_token(&config.data_dir).map_err(|error| {
+        let token = AdminToken::read_current(&config.data_dir).map_err(|error| {
             anyhow!(
                 "cannot read {}: {error}. Run this on the host of a running member, as the server's user or root, \
                  with its --config or --data-dir; or select an administrator's --context",
@@ -186,7 +184,7 @@ impl Administrator {
 
     fn prober_with(&self, servers: &str, security: Security) -> anyhow::Result<Prober> {
         let prober = Prober::new(Some(servers), None, 0, security).map_err(anyhow::Error::msg)?;
-        let prober = (self.secure_port().into_iter()).fold(prober, with_secure_port);
+        let prober = (self.secure_port().into_iter()).fold(prober, Prober::with_secure_port);
         Ok(prober
             .with_auth(self.auth.clone())
             .best_effort(PROBE_TIMEOUT))

@@ -2,9 +2,8 @@
 
 use zooid_config::Config;
 use zooid_health::{Finding, Level};
-use zooid_proto::address::is_wildcard;
-use zooid_proto::internal::is_loopback;
-use zooid_runtime::internal::is_local;
+use zooid_proto::address::{is_loopback, is_wildcard};
+use zooid_runtime::net::listen::is_local;
 
 /// Returns a note if the member listens on all addresses, although this machine has those of its `server.N` line.
 pub fn check_listen_on_all(config: &Config) -> Option<Finding> {

@@ -58,7 +58,7 @@ impl DevEnsemble {
     }
 
     /// Like [`DevEnsemble::start`], with settings that replace the defaults. `warn` gets the warnings about them.
-    pub(crate) fn start_with(
+    pub fn start_with(
         first_port: Option<u16>,
         settings: &[(String, String)],
         warn: impl Fn(&str),

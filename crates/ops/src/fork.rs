@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use zooid_backup::lineage::{LINEAGE, Lineage, TimelineFork};
 use zooid_backup::{RENEWED_EPOCHS, RESTORED};
-use zooid_node::internal::GuardedNodes;
+use zooid_node::GuardedNodes;
 use zooid_node::shared::ServerState;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::time::ClockReading;

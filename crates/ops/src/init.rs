@@ -36,7 +36,7 @@ pub struct NewEnsemble {
     /// Whether members authenticate each other with a shared password.
     pub quorum_sasl: bool,
     /// Whether the hosts do not have the addresses under which the other members reach them.
-    pub(crate) is_behind_nat: bool,
+    pub is_behind_nat: bool,
 }
 
 /// The files that the first administrator connects with.

@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use zooid_config::internal::{
-    CARRIED_OVER, MembershipChoice, autocreates_with_all_voters, choose_membership,
-    configured_membership, membership_file, read_stored_versions, void_marker,
+use zooid_config::{
+    CARRIED_OVER, Config, ConfigSources, Membership, MembershipChoice, Role, choose_membership,
+    configured_membership, examine, membership_file, read_stored_versions, stored_membership_path,
+    void_marker,
 };
-use zooid_config::{Config, ConfigSources, Membership, Role, examine, stored_membership_path};
 use zooid_health::{Finding, Level};
 use zooid_runtime::ensemble::config_files::configured_members;
-use zooid_runtime::internal::{retire_memberships, write_membership};
 use zooid_store::OsFileSystem;
 
 use crate::files::write_atomically;
@@ -84,7 +83,13 @@ impl KeptMembership {
             && is_stored
         {
             self.store(current, lowest)?;
-            retire_memberships(&self.base, label, |version| version > lowest)?;
+            zooid_runtime::ensemble::config_files::retire(
+                &zooid_store::OsFileSystem,
+                &self.base,
+                label,
+                None,
+                |version| version > lowest,
+            )?;
         }
         Ok(())
     }
@@ -125,24 +130,40 @@ impl KeptMembership {
             std::fs::remove_file(&copy)
                 .with_context(|| format!("cannot remove {}", copy.display()))?;
         }
-        Ok(retire_memberships(&self.base, label, |version| {
-            version > CARRIED_OVER
-        })?)
+        Ok(zooid_runtime::ensemble::config_files::retire(
+            &zooid_store::OsFileSystem,
+            &self.base,
+            label,
+            None,
+            |version| version > CARRIED_OVER,
+        )?)
     }
 
     /// Stores a membership that takes precedence over the configured one.
     pub(crate) fn store(&self, membership: Membership, version: i64) -> anyhow::Result<()> {
         if !self.configured.members.is_empty() {
-            write_membership(&self.base, &self.configured)?;
+            zooid_runtime::ensemble::config_files::write_membership(
+                &zooid_store::OsFileSystem,
+                &self.base,
+                &self.configured,
+            )?;
             if !read_stored_versions(&self.base).contains_key(&0) {
-                write_membership(&self.base, &Membership::default())?;
+                zooid_runtime::ensemble::config_files::write_membership(
+                    &zooid_store::OsFileSystem,
+                    &self.base,
+                    &Membership::default(),
+                )?;
             }
         }
         let membership = Membership {
             version,
             ..membership
         };
-        Ok(write_membership(&self.base, &membership)?)
+        Ok(zooid_runtime::ensemble::config_files::write_membership(
+            &zooid_store::OsFileSystem,
+            &self.base,
+            &membership,
+        )?)
     }
 }
 
@@ -158,7 +179,7 @@ pub fn check_founder(config: &Config) -> Option<Finding> {
     // A member that has joined later lists itself as an observer.
     let own = kept.configured.members.get(&config.my_id?)?;
     let may_found = own.role == Role::Participant
-        && (config.db_autocreate || autocreates_with_all_voters(config));
+        && (config.db_autocreate || config.parse_extensions().autocreates_with_all_voters);
     (may_found && listed < current).then(|| {
         Finding::new(
             Level::Note,

@@ -9,8 +9,7 @@ use zooid_client::Client;
 use zooid_health::transfer::{POLL_INTERVAL, Transfer, TransferFailure};
 use zooid_health::{Leadership, Survey};
 use zooid_model::api::elections::LeaderTransfer;
-use zooid_probe::internal::member_named;
-use zooid_probe::{ProbeDepth, Prober};
+use zooid_probe::{ProbeDepth, Prober, member_named};
 use zooid_proto::leadership::TransferAnswer;
 
 /// A session that cannot be closed in this time is left to expire.

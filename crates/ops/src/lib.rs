@@ -3,8 +3,6 @@
 //!
 //! Nothing here parses command lines or prints. Progress is reported through callbacks.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 mod access_details;
 pub mod accounts;
 pub mod administrator;
@@ -21,20 +19,17 @@ mod files;
 mod fork;
 mod guarded;
 pub mod init;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod java_env;
 mod kept_membership;
 pub mod leadership;
 mod limit_preview;
 pub mod limits;
-mod locate;
+pub mod locate;
 pub mod members;
 pub mod membership;
 pub mod migrate;
 pub mod open_subtrees;
-mod password_rotation;
+pub mod password_rotation;
 mod policy_views;
 pub mod progress;
 mod readable_secrets;
@@ -43,11 +38,22 @@ pub mod recover;
 pub mod reload;
 pub mod reset;
 pub mod restore;
-mod session_history;
+pub mod session_history;
 pub mod sessions;
 pub mod shell;
-mod subtree_acls;
+pub mod subtree_acls;
 pub mod truncate;
 pub mod verify;
 
+pub use access_details::{add_access_details, known_users};
+pub use backup::list::{GapBetweenTimelines, ListingWithKeys, gaps_between};
+pub use backup::verify::verify_in_slices;
+pub use clone_exposure::check_listen_on_all;
+pub use kept_membership::check_founder;
+pub use limit_preview::{LimitPreview, canonical_subject, is_mistyped_network};
+pub use policy_views::UpdateOutcome;
+pub use readable_secrets::check as check_readable_secrets;
+pub use recover::choices::RecoveryChoices;
+pub use restore::directory::to_directory_with as restore_with;
+pub use restore::directory::{RestoreChoices, RestoredDirectory};
 pub use zooid_runtime::platform;

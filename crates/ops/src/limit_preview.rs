@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use zooid_node::internal::subject_matches;
 use zooid_node::limits::{Action, Subject};
 
 use crate::administrator::Administrator;
@@ -92,8 +91,15 @@ fn applies(subject: &Subject, session: &Session) -> bool {
         .is_some_and(|connection| {
             let mut users = connection.users.iter().filter_map(|it| it.split_once(':'));
             users.clone().all(|(scheme, _)| scheme != "admin")
-                && (subject_matches(subject, "ip", &connection.client.ip().to_string())
-                    || users.any(|(scheme, name)| subject_matches(subject, scheme, name)))
+                && (subject.matches(&[zooid_proto::records::Acl::new(
+                    0,
+                    "ip",
+                    &connection.client.ip().to_string(),
+                )
+                .id])
+                    || users.any(|(scheme, name)| {
+                        subject.matches(&[zooid_proto::records::Acl::new(0, scheme, name).id])
+                    }))
         })
 }
 

@@ -8,14 +8,11 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use zooid_client::{Security, Tls};
 use zooid_config::{AdminHttps, Config};
-use zooid_health::Survey;
-use zooid_health::internal::{Observation, has_capacity_alarm};
+use zooid_health::{Observation, Survey, has_capacity_alarm};
 use zooid_probe::hosts::{self, host_of};
-use zooid_probe::internal::observe;
-use zooid_probe::{ProbeDepth, Prober};
-use zooid_proto::internal::is_loopback;
-use zooid_runtime::internal::read_current_token;
-use zooid_runtime::security::admin_token::TOKEN_FILE;
+use zooid_probe::{ProbeDepth, Prober, observe};
+use zooid_proto::address::is_loopback;
+use zooid_runtime::security::admin_token::{AdminToken, TOKEN_FILE};
 
 use crate::administrator::{Administrator, member_tls};
 use crate::endpoint::local_address;
@@ -24,7 +21,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether this user can read the member's token, and the member listens. A killed server leaves its token behind.
 pub fn has_live_token(config: &Config) -> bool {
-    read_current_token(&config.data_dir)
+    AdminToken::read_current(&config.data_dir)
         .is_ok_and(|token| TcpStream::connect_timeout(&token.address, PROBE_TIMEOUT).is_ok())
 }
 

@@ -8,7 +8,7 @@ use crate::administrator::{Administrator, CallError, Member};
 
 /// Has one serving member scan its tree. That needs the `local` administrator, or a secret in `security`.
 /// It writes no node, so a local administrator asks only its own member.
-pub(crate) async fn scan(
+pub async fn scan(
     survey: &Survey,
     local: Option<Administrator>,
     security: &Security,

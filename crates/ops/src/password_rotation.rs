@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::ensure;
 use zooid_proto::Secret;
-use zooid_runtime::internal::PolicyUpdate;
-use zooid_sasl::Service;
-use zooid_sasl::internal::{Salt, hash_with_salt};
+use zooid_runtime::PolicyUpdate;
+use zooid_sasl::{Salt, Service, hash_with_salt};
 
 use crate::administrator::Administrator;
 use crate::policy_views::{PolicyViews, UpdateOutcome};

@@ -1,9 +1,7 @@
 //! Asks every member for its view of the policy, and commits an update that all of them must understand.
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use zooid_runtime::internal::{
-    DescribePolicy, FinishReload, PolicyUpdate, PolicyView, UpdatePolicy,
-};
+use zooid_runtime::{DescribePolicy, FinishReload, PolicyUpdate, PolicyView, UpdatePolicy};
 
 use crate::administrator::{Administrator, CallError, Member};
 

@@ -2,7 +2,7 @@
 
 use zooid_config::Config;
 use zooid_health::{Finding, Level};
-use zooid_runtime::internal::{is_in_private_directory, readable_secrets};
+use zooid_runtime::{is_in_private_directory, readable_secrets};
 
 use crate::shell::quote;
 

@@ -19,13 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use zooid_config::internal::{SECRET_PASSWORDS_KEY, is_replicated, is_stricter};
+use zooid_config::{SECRET_PASSWORDS_KEY, is_replicated, is_stricter};
 use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
-use zooid_runtime::internal::{
-    AcceptPolicy, CommitPolicy, FinishReload, ListUsers, PolicyPlan, policy_plan,
-    unset_only_overrides, unset_to_default,
-};
 pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit};
+use zooid_runtime::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers, PolicyPlan};
 
 use crate::administrator::{Administrator, CallError, Member};
 use crate::policy_views::PolicyViews;
@@ -212,7 +209,8 @@ impl Reload {
     /// Returns `None` if the edits are right as given, or if a member would not understand the rewritten ones.
     fn resolve_unset(&self) -> anyhow::Result<Option<Edits>> {
         // A member of an earlier release reports no defaults, and would refuse rewritten edits.
-        let reports_defaults = |plan| policy_plan(plan).is_some_and(|it| it.defaults.is_some());
+        let reports_defaults =
+            |plan: &Plan| plan.policy.as_ref().is_some_and(|it| it.defaults.is_some());
         let is_supported = self.plans.iter().all(|(_, plan)| reports_defaults(plan));
         // The overrides of an ensemble's only member move into the policy at once, so `--local` means nothing special there.
         let is_local_in_ensemble = self.scope == Scope::Local && self.plans[0].1.members.len() > 1;
@@ -220,13 +218,13 @@ impl Reload {
         for key in self.keys_to_unset() {
             if is_supported && is_local_in_ensemble {
                 // One flag covers all keys. It is set inside the loop, so that a reload without an `--unset` stays as given.
-                unset_only_overrides(&mut edits);
+                edits.keeps_policy = true;
                 return Ok(Some(edits));
             }
             // This runs even if `is_supported` is false, for its error: it refuses an `--unset` that would have no effect.
             let default = self.default_to_set(key)?;
             if is_supported && let Some(default) = default {
-                unset_to_default(&mut edits, key, &default);
+                edits.unset_to_default(key, &default);
                 is_changed = true;
             }
         }
@@ -237,7 +235,11 @@ impl Reload {
     ///
     /// Fails if only the lines set the key, and a member cannot override its line.
     fn default_to_set(&self, key: &str) -> anyhow::Result<Option<String>> {
-        let plans = Vec::from_iter(self.plans.iter().filter_map(|(_, plan)| policy_plan(plan)));
+        let plans = Vec::from_iter(
+            self.plans
+                .iter()
+                .filter_map(|(_, plan)| plan.policy.as_ref()),
+        );
         let is_only_in_file = |plan: &PolicyPlan| plan.only_in_file.contains(key);
         let default_of = |plan: &PolicyPlan| plan.defaults.as_ref()?.get(key).cloned();
         // A member without a policy plan does not report what sets the key, so one such member makes this false.
@@ -259,7 +261,7 @@ impl Reload {
     }
 
     /// The unset keys whose default would admit clients that the value in force refuses. Lifting such a rule needs `--force`.
-    pub(crate) fn lifted_rules(&self) -> BTreeSet<&str> {
+    pub fn lifted_rules(&self) -> BTreeSet<&str> {
         let changes = self.plans.iter().flat_map(|(_, plan)| &plan.changes);
         let lifted = changes.filter(|Change { key, old, .. }| {
             // `resolve_unset` has put the default into the edits. An `--unset` that returns to the lines has no value there.
@@ -291,7 +293,7 @@ impl Reload {
     }
 
     /// Whether the edits have a part for the policy.
-    pub(crate) fn changes_policy(&self) -> bool {
+    pub fn changes_policy(&self) -> bool {
         let is_shared =
             self.edits.user.is_some() || self.edits.settings.keys().any(|key| is_replicated(key));
         // `--local` makes an override instead, but a standalone server has no others to differ from.
@@ -302,7 +304,7 @@ impl Reload {
     /// Whether the members that are down get all edits when they return, because the policy takes all of them.
     ///
     /// A member that cannot reload, such as one that runs Java, would never apply the policy.
-    pub(crate) fn reaches_skipped(&self) -> bool {
+    pub fn reaches_skipped(&self) -> bool {
         !self.has_older
             && self.changes_policy()
             && self.submitter().is_some()
@@ -315,7 +317,7 @@ impl Reload {
     /// exists, it must get the change anyway: otherwise that member would return to the policy's old values after its upgrade.
     fn submitter(&self) -> Option<&Member> {
         let plans =
-            (self.plans.iter()).filter_map(|(member, plan)| Some((member, policy_plan(plan)?)));
+            (self.plans.iter()).filter_map(|(member, plan)| Some((member, plan.policy.as_ref()?)));
         let all_know_policy = plans.clone().count() == self.plans.len();
         let candidates = plans.filter(|(_, plan)| {
             let has_policy = plan.saved_version > 0;
@@ -330,17 +332,13 @@ impl Reload {
     /// Applies the reload through the policy if possible, and otherwise through each member's files.
     ///
     /// Returns whether the policy has changed. `is_reset` replaces an invalid one.
-    pub(crate) async fn commit(
-        &self,
-        admin: &Administrator,
-        is_reset: bool,
-    ) -> anyhow::Result<bool> {
+    pub async fn commit(&self, admin: &Administrator, is_reset: bool) -> anyhow::Result<bool> {
         let needs_policy = self.changes_policy() || is_reset;
         if needs_policy && let Some(member) = self.submitter() {
             let plans = self
                 .plans
                 .iter()
-                .filter_map(|(_, plan)| policy_plan(plan).cloned())
+                .filter_map(|(_, plan)| plan.policy.as_ref().cloned())
                 .collect();
             let request = CommitPolicy {
                 edits: self.edits.clone(),
@@ -368,7 +366,7 @@ impl Reload {
     }
 
     /// Lets the members of release 0.1.2 that wait for a confirmation apply the policy. Returns them.
-    pub(crate) async fn accept_policy(&self, admin: &Administrator) -> anyhow::Result<Vec<Member>> {
+    pub async fn accept_policy(&self, admin: &Administrator) -> anyhow::Result<Vec<Member>> {
         for member in &self.unconfirmed {
             (admin.call(member, &AcceptPolicy {}).await)
                 .map_err(|error| anyhow!("{member}: {error}"))?;
@@ -384,7 +382,7 @@ impl Reload {
         per_member.user = None;
         let mut failed = Vec::new();
         for (member, plan) in &self.plans {
-            let result = if policy_plan(plan).is_some() {
+            let result = if plan.policy.as_ref().is_some() {
                 let remainder = self
                     .has_remainder(plan, &per_member)
                     .then(|| per_member.clone());
@@ -549,7 +547,7 @@ pub async fn set(
 ///
 /// A *source* is what defines the password: the JAAS file, the policy or the password file. If the members disagree, the text lists
 /// each member's source, with `none` for one that lacks the user.
-pub(crate) async fn users(
+pub async fn users(
     admin: &Administrator,
 ) -> anyhow::Result<(BTreeMap<String, String>, Vec<String>)> {
     let (replies, failures) = admin.gather(&ListUsers {}).await?;
@@ -577,7 +575,7 @@ pub(crate) async fn users(
 
 /// Whether the member runs release 0.1.2, and waits for the others to confirm its access rules.
 fn is_unconfirmed(plan: &Plan) -> bool {
-    policy_plan(plan).is_some_and(|it| it.is_unconfirmed)
+    plan.policy.as_ref().is_some_and(|it| it.is_unconfirmed)
 }
 
 /// Returns the servers that are in a membership but have no plan.

@@ -7,8 +7,8 @@ use anyhow::{Context as _, bail};
 use zooid_backup::RESTORED;
 use zooid_backup::lineage::LINEAGE;
 use zooid_config::{Config, Membership, Role};
-use zooid_runtime::internal::reset_marker;
 use zooid_runtime::startup::claim;
+use zooid_runtime::startup::open::reset_marker;
 use zooid_store::error::IoContext as _;
 use zooid_store::truncate::finish_emptying;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, kept, record};
@@ -124,7 +124,7 @@ impl Reset<'_> {
     }
 
     /// Completes a reset at the server's start. Only the server knows its configuration file.
-    pub(crate) fn finish_at_start(&self) -> anyhow::Result<()> {
+    pub fn finish_at_start(&self) -> anyhow::Result<()> {
         if reset_marker(&self.dirs).exists() && data_files(&self.dirs)?.is_empty() {
             KeptMembership::new(Some(self.config), self.dirs.data_dir())
                 .carry_over_configured(self.config, "reset")?;
@@ -133,7 +133,7 @@ impl Reset<'_> {
     }
 
     /// Returns the membership that a reset keeps.
-    pub(crate) fn membership(&self) -> anyhow::Result<Membership> {
+    pub fn membership(&self) -> anyhow::Result<Membership> {
         KeptMembership::new(Some(self.config), &self.config.data_dir).current()
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use zooid_health::internal::{
+use zooid_health::{
     EndedSessions, MAX_SESSIONS, ReadSessions, SessionClients, SessionEvidence, SessionFilter,
 };
 use zooid_model::api::session_history::SessionHistory;

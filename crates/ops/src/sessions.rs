@@ -143,6 +143,11 @@ pub async fn close(admin: &Administrator, session: &Session) -> anyhow::Result<(
         .with_context(|| format!("cannot close session {id} on {member}"))
 }
 
+/// Whether the failures of a session list show that the ensemble has no quorum.
+pub fn lacks_quorum(failures: &[String]) -> bool {
+    failures.iter().any(|it| it == NO_LEADER)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,17 +8,20 @@ pub(crate) mod plan;
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
-use zooid_config::internal::SubtreeAcl;
+use zooid_config::SubtreeAcl;
 use zooid_model::terminal::escape;
 use zooid_proto::Jute as _;
 use zooid_proto::records::Acl;
-use zooid_runtime::internal::{
+use zooid_runtime::{
     AclEntry, AffectedClient, DenialView, DeniedClient, ListDenials, PolicyUpdate,
     PreviewSubtreeAcls, RulePreview, SubtreeAclView,
 };
 
 use crate::administrator::{Administrator, Member};
 use crate::policy_views::PolicyViews;
+pub use check::check;
+pub use file::RuleFile;
+pub use plan::{RuleDiff, RulePlan, RuleRequest};
 
 type Rules = BTreeMap<String, SubtreeAcl>;
 

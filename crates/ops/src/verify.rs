@@ -4,20 +4,20 @@ use std::path::PathBuf;
 
 use zooid_config::Config;
 use zooid_node::disk::resolve_epochs;
-use zooid_node::internal::with_verified_boundaries;
 use zooid_node::recover::{RecoveredTree, RecoveryError};
 use zooid_node::startup::{self, Damage, Redundancy, StartupError};
+use zooid_node::with_verified_boundaries;
 use zooid_proto::provenance::RecoveryCause;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::LogEntry;
 use zooid_proto::zxid::follows;
 use zooid_runtime::StartError;
-use zooid_store::internal::has_gap;
 use zooid_store::kept::{PreservedData, list_preserved};
 use zooid_store::layout::{LOCK_FILE, ZxidFile};
 use zooid_store::log_reader::{EndReason, LogReader};
 use zooid_store::recover::{RecoveryBase, RecoveryResult, Warning as StoreWarning};
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink, passes_precheck, read_file};
+use zooid_store::tail::has_gap;
 use zooid_store::{CorruptLog, DataDirs, FileSystem, StoreError};
 
 /// The result of verifying a data directory.

@@ -24,9 +24,10 @@ use crate::{security, text};
 pub struct ConnectionArgs {
     /// Client addresses of the ensemble, with an optional chroot [env: ZOOID_SERVER] [default: localhost:2181].
     #[arg(long, value_name = "HOST:PORT,...")]
-    pub(crate) server: Option<String>,
+    pub server: Option<String>,
+    /// The options other than `--server`.
     #[command(flatten)]
-    pub(crate) session: SessionArgs,
+    pub session: SessionArgs,
 }
 
 /// The connection options without `--server`, for commands that name the servers with another flag.
@@ -167,12 +168,13 @@ impl ConnectionArgs {
 }
 
 impl SessionArgs {
-    pub(crate) fn context_flag(&self) -> Option<&str> {
+    /// The value of `--context`.
+    pub fn context_flag(&self) -> Option<&str> {
         self.context.as_deref()
     }
 
     /// Resolves the context of a link's source.
-    pub(crate) fn resolve_source(name: &str, servers: Option<&str>) -> anyhow::Result<Connection> {
+    pub fn resolve_source(name: &str, servers: Option<&str>) -> anyhow::Result<Connection> {
         let args = SessionArgs {
             context: Some(name.to_owned()),
             ..SessionArgs::default()
@@ -189,7 +191,7 @@ impl SessionArgs {
     }
 
     /// Returns the servers that the context or the environment selects, without reading any credential.
-    pub(crate) fn selection(&self) -> Option<(String, crate::SettingOrigin)> {
+    pub fn selection(&self) -> Option<(String, crate::SettingOrigin)> {
         let merged = layers::merge(
             Profile::default(),
             self.context.as_deref(),

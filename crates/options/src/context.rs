@@ -9,8 +9,8 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use zooid_client::internal::{is_srv, split_chroot, validate_connect_string};
 use zooid_proto::address;
+use zooid_proto::address::is_loopback;
 use zooid_proto::admin::AdminSecret;
-use zooid_proto::internal::is_loopback;
 use zooid_store::AtomicFile;
 
 use crate::profile::{
@@ -150,7 +150,7 @@ impl Context {
     }
 
     /// Returns the client addresses on other hosts that would receive a secret or password without TLS.
-    pub(crate) fn plaintext_recipients(&self) -> Vec<String> {
+    pub fn plaintext_recipients(&self) -> Vec<String> {
         let uses_tls = self.profile(Path::new("")).is_ok_and(|it| it.uses_tls());
         if uses_tls || self.admin_file.is_none() && self.auth_file.is_none() {
             return Vec::new();
@@ -166,7 +166,7 @@ impl Context {
 
     /// Returns an administrator's context with other client addresses. Any other context may list a subset on purpose,
     /// and a `dns-srv://` name follows its records.
-    pub(crate) fn moved_to(&self, servers: &[String]) -> Option<Context> {
+    pub fn moved_to(&self, servers: &[String]) -> Option<Context> {
         if self.admin_file.is_none() || servers.is_empty() || is_srv(&self.server) {
             return None;
         }
@@ -409,7 +409,7 @@ impl ContextFile {
     }
 
     /// Unlike [`ContextFile::add`], this keeps paths that are relative to the file.
-    pub(crate) fn replace(&mut self, old: &Context, new: Context) -> anyhow::Result<()> {
+    pub fn replace(&mut self, old: &Context, new: Context) -> anyhow::Result<()> {
         let entry = self.contexts.iter_mut().find(|it| *it == old);
         *entry.context("the context was changed meanwhile")? = new;
         Ok(())

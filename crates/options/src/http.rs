@@ -95,7 +95,7 @@ impl HttpArgs {
     }
 
     /// Selects a local member's HTTP port. Its token and CA apply unless a flag replaces them.
-    pub(crate) fn at_member(
+    pub fn at_member(
         &self,
         server: String,
         token: Option<PathBuf>,
@@ -150,13 +150,13 @@ impl HttpArgs {
 /// The HTTP side of a command that has the options of the client port, and `--http-server`.
 impl ConnectionArgs {
     /// Whether a flag, a variable or the current context names client or HTTP addresses. An invalid setting counts too.
-    pub(crate) fn selects_ensemble(&self) -> bool {
+    pub fn selects_ensemble(&self) -> bool {
         let profile = self.http_profile(None).ok();
         profile.is_none_or(|it| it.servers.is_some() || it.http_servers.is_some())
     }
 
     /// Like [`HttpArgs::resolve`].
-    pub(crate) fn resolve_http(
+    pub fn resolve_http(
         &self,
         http_server: Option<&str>,
     ) -> anyhow::Result<(HttpConnection, Option<String>)> {
@@ -192,7 +192,7 @@ pub struct SourceArgs {
     pub from: Vec<String>,
     /// Use the addresses and credentials of a context for the source.
     #[arg(long, value_name = "NAME")]
-    pub(crate) from_context: Option<String>,
+    pub from_context: Option<String>,
     /// Authenticate to the source as this user of the digest scheme. Only super can read the hashes in ACLs.
     #[arg(long, value_name = "USER")]
     pub from_user: Option<String>,

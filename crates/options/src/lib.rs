@@ -3,15 +3,10 @@
 //! A command flattens one of the argument structs and calls `resolve`, which merges the flags, the environment and the
 //! context file into plain client types. Other libraries take those types and do not depend on this crate.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 mod args;
 mod connection;
 pub mod context;
 mod http;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod java;
 mod layers;
 pub mod link;

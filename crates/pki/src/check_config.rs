@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use zooid_config::internal::parse_extensions;
 use zooid_config::{Config, ConfigSources, TlsConfig};
 use zooid_proto::address::is_wildcard;
 use zooid_proto::members::MemberAddress;
@@ -38,7 +37,7 @@ pub fn check(path: &Path, sources: ConfigSources, report: &mut Report) {
     let Some(mut context) = load(path, "members", &tls.tls, report) else {
         return;
     };
-    if let Some(stores) = parse_extensions(&config).members_outbound {
+    if let Some(stores) = config.parse_extensions().members_outbound {
         let Some(outbound) = load(
             path,
             "members (outgoing)",

@@ -1,7 +1,5 @@
 //! Issues certificates for an ensemble and diagnoses TLS failures.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 mod ca;
 pub mod check;
 mod check_config;
@@ -9,14 +7,12 @@ mod directory;
 mod ensemble;
 mod handshake;
 mod init;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod names;
 mod report;
 
 pub use ca::{CertificateSubject, IssuedCertificate, KeyKind};
 pub use check_config::check as check_config;
 pub use ensemble::{CLIENT_PORT, settings, store_settings};
+pub use init::omitted_names;
 pub use init::{DEFAULT_VALIDITY_DAYS, GeneratedFiles, InitOptions, init};
 pub use report::Report;

@@ -4,8 +4,7 @@ use std::fmt::{Display, Write as _};
 use std::time::SystemTime;
 
 use jiff::Timestamp;
-use zooid_tls::CertificateSummary;
-use zooid_tls::internal::is_renewal_overdue;
+use zooid_tls::{CertificateSummary, is_renewal_overdue};
 
 const DAY_S: u64 = 24 * 60 * 60;
 

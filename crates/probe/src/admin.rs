@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::OnceCell;
-use zooid_health::internal::Observation;
-use zooid_health::{DiskUsage, Metrics, SelfReport, ServerImplementation, ServerReport, Version};
+use zooid_health::{
+    DiskUsage, Metrics, Observation, SelfReport, ServerImplementation, ServerReport, Version,
+};
 use zooid_http::client::Request;
 use zooid_proto::defaults::HTTP_PORT;
 

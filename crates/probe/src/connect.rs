@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zooid_client::{Client, Error, FailedAttempt, Options, Security, Tls};
 use zooid_health::{ProbeFailure, ServerReport, parse_srvr};
-use zooid_proto::internal::connect_reason;
+use zooid_proto::connect_reason;
 
 use crate::transport::{USE_TLS, four_letter_word, observe, speaks_tls};
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use zooid_config::internal::{MembershipError, read_membership};
-use zooid_config::{ClientAddress, Member, Membership, properties};
+use zooid_config::{
+    ClientAddress, Member, Membership, MembershipError, properties, read_membership,
+};
 use zooid_proto::address::{is_wildcard, join, without_brackets};
 
 /// Parses `host:port,host:port` and ignores a chroot suffix, as in Kafka's `zookeeper.connect`.

@@ -4,10 +4,10 @@ use std::io;
 use std::time::Duration;
 
 use zooid_client::Security;
-use zooid_health::internal::{Observation, STARTING_QUERY, STARTING_REPLY};
 use zooid_health::{
-    Clients, DiskUsage, FourLetterReply, FullReport, Metrics, ProbeFailure, ReportRequest,
-    ServerImplementation, ServerReport, parse_conf, parse_digests,
+    Clients, DiskUsage, FourLetterReply, FullReport, Metrics, Observation, ProbeFailure,
+    ReportRequest, STARTING_QUERY, STARTING_REPLY, ServerImplementation, ServerReport, parse_conf,
+    parse_digests,
 };
 
 use crate::admin::AdminPort;

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time;
 use zooid_client::{Client, Options, Security};
-use zooid_health::internal::{Observation, PolicyWait, SurveyBuilder, observations_mut};
 use zooid_health::{
-    AnonymousAccess, DigestMismatchBaseline, MemberSample, ProbeFailure, ReportRequest, SelfReport,
-    ServerReport, Survey, colocated_client_port, conf_membership, current_memberships,
+    AnonymousAccess, DigestMismatchBaseline, MemberSample, Observation, PolicyWait, ProbeFailure,
+    ReportRequest, SelfReport, ServerReport, Survey, SurveyBuilder, colocated_client_port,
+    conf_membership, current_memberships, observations_mut,
 };
 use zooid_proto::address::join;
 use zooid_proto::members::{Member, Membership};
@@ -130,7 +130,7 @@ impl Prober {
     }
 
     /// Sets the TLS port of the members whose `server.N` line names none.
-    pub(crate) fn with_secure_port(mut self, port: u16) -> Prober {
+    pub fn with_secure_port(mut self, port: u16) -> Prober {
         self.secure_port = Some(port);
         self
     }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time;
 use zooid_client::{Stream, Tls};
-use zooid_health::internal::Observation;
+use zooid_health::Observation;
 use zooid_proto::address::endpoint;
 use zooid_tls::{ClientAuth, Context, Settings};
 

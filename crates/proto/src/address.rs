@@ -22,7 +22,7 @@ pub fn is_wildcard(host: &str) -> bool {
 }
 
 /// Returns whether the host is `localhost` or a loopback address, which no other machine can listen on.
-pub(crate) fn is_loopback(host: &str) -> bool {
+pub fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || ip(host).is_some_and(|ip| ip.to_canonical().is_loopback())
 }

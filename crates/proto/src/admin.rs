@@ -79,3 +79,6 @@ pub fn is_valid_name(name: &str) -> bool {
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || "-_.@".contains(c))
 }
+
+/// The `detail` with which the data API refuses a blocked caller.
+pub const BLOCKED: &str = "an administrator has blocked this address or user (zooid limit list)";

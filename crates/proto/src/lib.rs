@@ -28,21 +28,17 @@
 //! - [`reserved`]: the paths of Zooid's own nodes; [`version`]: how a node's versions advance
 //! - [`text`]: decoding of text files; [`random`]: a seeded generator
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 #[macro_use]
 pub mod jute;
 pub mod address;
 pub mod admin;
 pub mod client;
 pub mod compression;
+pub mod connect_reason;
 mod counter_jump;
 pub mod defaults;
 pub mod error;
 pub mod filter;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod java;
 pub mod keeper;
 pub mod leadership;
@@ -56,6 +52,7 @@ pub mod quorum;
 pub mod random;
 pub mod records;
 pub mod reserved;
+pub mod rule_list;
 pub mod secret;
 pub mod text;
 pub mod timeline;
@@ -66,6 +63,7 @@ pub mod words;
 pub mod zxid;
 
 pub use compression::Compression;
+pub use counter_jump::{HIGH_CHILD_COUNTER, counter_jump_acl, counter_jump_target};
 pub use error::ErrorCode;
 pub use jute::{Buf, Jute, JuteError, Reader, Str, Writer};
 pub use ops::{OpClass, OpCode};

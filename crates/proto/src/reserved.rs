@@ -19,16 +19,16 @@ pub const ENFORCE_QUOTA: &str = "/zooid/enforce-quota";
 pub const SYSTEM_SUBTREES: [&str; 2] = [ROOT, "/zookeeper"];
 
 /// Has one child, which holds the replicated users and settings.
-pub(crate) const POLICY: &str = "/zookeeper/policy";
+pub const POLICY: &str = "/zookeeper/policy";
 /// That child in a first policy that has only the secret. A server creates it by itself, so the data does not count as used.
 pub const INITIAL_POLICY: &str = "/zookeeper/policy/initial";
 /// Begins that child's data.
-pub(crate) const POLICY_MAGIC: &[u8; 4] = b"\0ZPL";
+pub const POLICY_MAGIC: &[u8; 4] = b"\0ZPL";
 
 /// Whether `path` is in the subtree of the credentials, the limit rules or the policy. Only the commands that manage
 /// access change those.
 #[inline]
-pub(crate) fn is_guarded(path: &str) -> bool {
+pub fn is_guarded(path: &str) -> bool {
     path.starts_with("/zookeeper/")
         && [LIMITS, ADMINISTRATORS, POLICY]
             .iter()
@@ -38,4 +38,10 @@ pub(crate) fn is_guarded(path: &str) -> bool {
 #[inline]
 pub(crate) fn is_within(path: &str, top: &str) -> bool {
     (path.strip_prefix(top)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Whether a path is that of the policy, or below it.
+#[inline]
+pub fn is_policy(path: &str) -> bool {
+    is_within(path, POLICY)
 }

@@ -80,7 +80,7 @@ impl Timeline {
 
     /// Records the first transaction that a standalone server adds to a member's data. Another member
     /// that does the same assigns the same zxid.
-    pub(crate) fn begin_detour(&mut self, zxid: i64, txn: &[u8]) {
+    pub fn begin_detour(&mut self, zxid: i64, txn: &[u8]) {
         if counter(zxid) > 1 {
             self.insert(EpochStart {
                 zxid,
@@ -152,7 +152,7 @@ impl Timeline {
     }
 
     /// The zxid that is recorded to precede `txn`, the first transaction of an epoch.
-    pub(crate) fn predecessor(&self, zxid: i64, txn: &[u8]) -> Option<i64> {
+    pub fn predecessor(&self, zxid: i64, txn: &[u8]) -> Option<i64> {
         let start = self.start_at(zxid)?;
         (start.fingerprint == fingerprint(txn)).then_some(start.previous)
     }
@@ -193,7 +193,7 @@ impl Timeline {
     }
 
     /// Whether both histories are known to have the same leader's transactions in the epoch of `zxid`.
-    pub(crate) fn shares_epoch(&self, other: &Timeline, zxid: i64) -> bool {
+    pub fn shares_epoch(&self, other: &Timeline, zxid: i64) -> bool {
         let first = |of: &Timeline| {
             let mut starts = of.starts.iter();
             let start = starts.rfind(|it| it.zxid <= zxid && epoch(it.zxid) == epoch(zxid));
@@ -205,7 +205,7 @@ impl Timeline {
 
     /// Returns the last common transaction of two histories that have parted without a fork, as a clone and its
     /// original do. Each comes with its last zxid.
-    pub(crate) fn divergence(&self, end: i64, other: &Timeline, other_end: i64) -> Option<i64> {
+    pub fn divergence(&self, end: i64, other: &Timeline, other_end: i64) -> Option<i64> {
         let has_parted = self.conflicts_with(other)
             || self.has_abandoned(other_end)
             || other.has_abandoned(end)
@@ -215,7 +215,7 @@ impl Timeline {
     }
 
     /// Returns the earlier end of the newest epoch that both histories have, unless a fork follows it.
-    pub(crate) fn last_common(&self, other: &Timeline) -> Option<i64> {
+    pub fn last_common(&self, other: &Timeline) -> Option<i64> {
         let common = self.starts.iter().rfind(|it| {
             let theirs = other.start_at(it.zxid);
             theirs.is_some_and(|theirs| theirs.fingerprint == it.fingerprint)
@@ -227,7 +227,7 @@ impl Timeline {
     }
 
     /// The zxid of the transaction after `zxid`, as far as the recorded starts show.
-    pub(crate) fn successor(&self, zxid: i64) -> i64 {
+    pub fn successor(&self, zxid: i64) -> i64 {
         let start = self
             .starts
             .iter()
@@ -236,7 +236,7 @@ impl Timeline {
     }
 
     /// Whether both histories have the same fork, and neither has a transaction between it and `zxid`.
-    pub(crate) fn shares_fork(&self, other: &Timeline, zxid: i64) -> bool {
+    pub fn shares_fork(&self, other: &Timeline, zxid: i64) -> bool {
         let fork = |of: &Timeline| {
             let start = of.starts.iter().rfind(|it| it.zxid <= zxid);
             start.copied().filter(EpochStart::is_fork)

@@ -128,7 +128,6 @@ impl TreeCache {
         }
     }
 
-    #[cfg(feature = "internal")]
     pub(crate) fn is_reading(&self, path: &str) -> bool {
         self.shared.is_pending(path)
     }

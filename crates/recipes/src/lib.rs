@@ -27,7 +27,6 @@ mod exactly_once;
 mod group;
 mod health;
 mod hold;
-#[cfg(feature = "internal")]
 #[doc(hidden)]
 pub mod internal;
 mod latch;

@@ -9,16 +9,11 @@
 //! - [`jaas`]: JAAS configuration files
 //! - [`principal`]: the mapping from Kerberos principals to ACL names
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 use std::fmt;
 
 pub mod digest_md5;
 mod directives;
 mod exchange;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod jaas;
 mod mechanism;
 pub mod passwords;
@@ -31,6 +26,10 @@ pub mod users;
 
 pub use mechanism::PasswordMechanism;
 pub use passwords::PasswordAcceptor;
+pub use rotation::{
+    Salt, has_old_password, hash_with_salt, lines_of, old_password_ids, salt_of, with_old_password,
+    without_old_password,
+};
 pub use service::Service;
 pub use users::Users;
 

@@ -8,10 +8,7 @@
 pub mod admin;
 mod api;
 mod console;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod run;
 
-pub use run::{serve, serve_with};
+pub use run::{serve, serve_process, serve_with};
 pub use zooid_runtime::StartError;

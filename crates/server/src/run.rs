@@ -1,6 +1,6 @@
 //! Runs the runtime with the HTTP application.
 
-use zooid_config::Config;
+use zooid_config::{ActiveValues, Config};
 #[doc(hidden)]
 pub use zooid_runtime::StartError;
 use zooid_runtime::net::filtered_socket::Filters;
@@ -21,4 +21,19 @@ pub async fn serve_with(
 ) -> Result<(), StartError> {
     let application = |server| async move { http::start(&server).await };
     zooid_runtime::startup::run::serve(config, filters, stop, application).await
+}
+
+/// Like [`serve`], for a server that can reload and has the process to itself.
+/// `config` was loaded together with `values`.
+pub async fn serve_process(
+    config: Config,
+    values: ActiveValues,
+    stop: impl Future<Output = ()>,
+) -> Result<(), StartError> {
+    let application = |server: std::sync::Arc<_>| {
+        zooid_runtime::enable_reload(&server, values);
+        zooid_runtime::monitor_memory(&server);
+        async move { crate::admin::http::start(&server).await }
+    };
+    zooid_runtime::startup::run::serve(config, Filters::default(), stop, application).await
 }

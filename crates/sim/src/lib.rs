@@ -11,16 +11,14 @@
 //!
 //! [`ensemble`] simulates whole ensembles.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 pub mod check;
 pub mod dice;
 pub mod disk;
 pub mod ensemble;
 pub mod history;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod run;
 pub mod server;
 pub mod workload;
+pub use ensemble::exemptions::{ExemptionCount, count_exemptions};
+pub use ensemble::world::script::{Kind, MemberIndex, ScriptedEnsemble};
+pub use ensemble::world::script_clients::{ClientId, Hello, NEW, Reply};

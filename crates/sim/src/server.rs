@@ -7,13 +7,11 @@ use crate::workload::Client;
 use std::fmt;
 use std::sync::Arc;
 use zooid_node::disk::{Disk, DiskStepResult as Done};
-use zooid_node::internal::{RequestSink, Submission};
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::recover::RecoveredTree;
-use zooid_node::scrub;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::startup::{self, OpenedData, Redundancy, StartupOptions};
-use zooid_node::{ClockReading, LogAppend, ServerCore, ServerState, Settings};
+use zooid_node::{ClockReading, LogAppend, ServerCore, ServerState, Settings, Submission, scrub};
 use zooid_store::layout::{DirLocks, ZxidFile};
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::purge::{MIN_RETAIN, purge, verify};
@@ -185,8 +183,9 @@ pub(crate) fn start_up(
     Ok((opened.map_err(|error| error.to_string())?, locks))
 }
 
-impl RequestSink for Server {
-    fn accept(&mut self, submission: Submission, now: ClockReading) {
+impl Server {
+    /// Accepts a request. Those of one connection must arrive in order.
+    pub fn accept(&mut self, submission: Submission, now: ClockReading) {
         self.core.accept(submission, now);
     }
 }

@@ -4,8 +4,7 @@
 use crate::dice::SimRng;
 use std::sync::Arc;
 use zooid_node::conn::WriteRequest;
-use zooid_node::internal::Submission;
-use zooid_node::{ClockReading, ConnHandle, ConnWaker, ServerState};
+use zooid_node::{ClockReading, ConnHandle, ConnWaker, ServerState, Submission};
 use zooid_proto::client::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, MultiRequest,
     SetAclRequest, SetDataRequest, create_mode,

@@ -11,7 +11,6 @@ use crate::layout::{BoundaryCheck, DataDirs, ZxidFile};
 use crate::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink, passes_precheck, read_file};
 use std::io::ErrorKind::NotFound;
 use std::sync::PoisonError;
-use zooid_proto::internal::predecessor;
 use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::records::Acl;
@@ -72,7 +71,7 @@ impl EpochBoundary<'_> {
             if timeline.has_gap(previous, next, txn) {
                 return Ok(false);
             }
-            if predecessor(timeline, next, txn) == Some(previous) {
+            if timeline.predecessor(next, txn) == Some(previous) {
                 return Ok(true);
             }
         }

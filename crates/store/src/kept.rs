@@ -103,11 +103,11 @@ pub struct PreservedData {
     /// Whether an ordinary failover or power failure leaves such a copy.
     pub is_routine: bool,
     /// See [`locations`].
-    pub(crate) locations: String,
+    pub locations: String,
 }
 
 /// Names the directories of a preserved copy, all of which an operator must delete to free its space.
-pub(crate) fn locations(copy: &DataDirs) -> String {
+pub fn locations(copy: &DataDirs) -> String {
     let (data, logs) = (copy.data_dir(), copy.data_log_dir());
     match data == logs {
         true => data.display().to_string(),
@@ -169,7 +169,7 @@ pub fn evict_one(files: &dyn FileSystem, dirs: &DataDirs) -> Result<Option<PathB
 }
 
 /// Returns the complete preserved directories, oldest first.
-pub(crate) fn preserved_dirs(
+pub fn preserved_dirs(
     files: &dyn FileSystem,
     dirs: &DataDirs,
 ) -> Result<Vec<DataDirs>, StoreError> {
@@ -179,7 +179,7 @@ pub(crate) fn preserved_dirs(
 
 /// Copies the logs and snapshots of `from` that `to` does not have, and returns their number. A link
 /// would let a later truncation change the preserved file.
-pub(crate) fn copy_back(
+pub fn copy_back(
     files: &dyn FileSystem,
     from: &DataDirs,
     to: &DataDirs,

@@ -19,8 +19,6 @@
 //! The crate reads no clock and starts no threads. Allocations grow with the bytes actually read,
 //! never with a length declared in a file.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 mod atomic_file;
 pub mod compact;
 pub mod cut_entries;
@@ -32,9 +30,6 @@ pub mod error;
 mod extent;
 pub mod files;
 pub mod inherited;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod kept;
 pub mod layout;
 pub mod log;
@@ -53,6 +48,7 @@ pub mod truncate;
 mod zero_fill;
 
 pub use atomic_file::AtomicFile;
+pub use epoch_boundary::{read_if_intact, with_boundary_check};
 pub use error::{CorruptLog, CorruptionKind, StoreError};
 pub use files::{FileSystem, OsFileSystem};
 pub use layout::DataDirs;

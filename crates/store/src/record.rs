@@ -284,7 +284,7 @@ impl Record {
 }
 
 /// The `pair_id` of a damaged member that starts without its logs.
-pub(crate) fn next_pair_id(pair_id: i64) -> i64 {
+pub fn next_pair_id(pair_id: i64) -> i64 {
     pair_id.wrapping_add(2)
 }
 

@@ -71,7 +71,7 @@ impl Spool {
     }
 
     /// If the content was discarded, returns the length that its file would have, and its own.
-    pub(crate) fn discarded_bytes(&self) -> Option<(u64, u64)> {
+    pub fn discarded_bytes(&self) -> Option<(u64, u64)> {
         let content = self.blocks.len() as u64 * BLOCK_BYTES as u64 + self.tail.len() as u64;
         self.file.is_none().then_some((self.len, content))
     }

@@ -86,7 +86,7 @@ impl LogRangeReader {
 
     /// Checks epoch boundaries against a running server's provenance, which is newer than its record.
     #[must_use]
-    pub(crate) fn with_provenance(mut self, provenance: Provenance) -> LogRangeReader {
+    pub fn with_provenance(mut self, provenance: Provenance) -> LogRangeReader {
         self.provenance = Some(Box::new(provenance));
         self
     }
@@ -234,7 +234,7 @@ impl LogRangeReader {
 
 /// Returns whether transactions are known to lie between `previous` and `next`. Unlike a
 /// [`LogRangeReader`], it does not require the log to have `previous`.
-pub(crate) fn has_gap(
+pub fn has_gap(
     files: &dyn FileSystem,
     dirs: &DataDirs,
     previous: i64,

@@ -48,11 +48,7 @@ impl PostOrder {
 ///
 /// # Errors
 /// As [`Client::delete`].
-pub(crate) async fn delete_node(
-    client: &Client,
-    path: &str,
-    version: Option<i32>,
-) -> Result<(), Error> {
+pub async fn delete_node(client: &Client, path: &str, version: Option<i32>) -> Result<(), Error> {
     check_unguarded(client, "Delete", path)?;
     client.delete(path, version).await
 }

@@ -10,8 +10,6 @@
 //! them. An operation reports progress and per-node problems through a [`ProgressTracker`] and continues;
 //! it returns an [`OperationError`] only if it cannot continue.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 pub mod acl;
 pub mod copy;
 mod create;
@@ -20,9 +18,6 @@ pub mod diff;
 pub mod display;
 pub mod export;
 pub mod filter;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod outline;
 pub mod path;
 pub mod quota;
@@ -42,6 +37,7 @@ pub use read::{
     MAX_IN_FLIGHT, Node, NodeReadResult, ReadFields, UnreadableNode, last_zxid, read_node,
     read_nodes,
 };
+pub use sample::estimate_usage;
 pub use set_acl::set_acl_recursive;
 pub use source::Source;
 pub use tracker::{OperationError, Problem, ProgressListener, ProgressTracker, Summary};

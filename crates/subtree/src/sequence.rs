@@ -9,7 +9,7 @@ use std::fmt;
 
 use zooid_client::internal::expecting_denial;
 use zooid_client::{Client, Error, ErrorCode, Stat};
-use zooid_proto::internal::HIGH_CHILD_COUNTER;
+use zooid_proto::HIGH_CHILD_COUNTER;
 use zooid_proto::path::{name, parent};
 
 use crate::read::{MAX_IN_FLIGHT, NodeReadResult, ReadFields, read_nodes};
@@ -79,7 +79,7 @@ impl CounterFailure {
     }
 
     /// Whether the counter is too far behind to be raised in steps.
-    pub(crate) fn is_distant(&self) -> bool {
+    pub fn is_distant(&self) -> bool {
         self.required.saturating_sub(self.current) > MAX_STEPS
     }
 
@@ -193,7 +193,7 @@ impl Counters {
 
 /// Returns the failure of a raise that needs more than [`MAX_STEPS`] steps, if the server would not let it jump.
 /// It changes nothing, and ignores write fences.
-pub(crate) async fn check_distant_raise(
+pub async fn check_distant_raise(
     client: &Client,
     path: &str,
     (current, required): (u32, u32),

@@ -116,7 +116,8 @@ pub struct ProgressTracker {
     observer: Box<dyn ProgressListener>,
     problems: u64,
     pub(crate) summary: Summary,
-    pub(crate) counters_raised: u64,
+    /// The number of sequence counters that were raised.
+    pub counters_raised: u64,
 }
 
 impl ProgressTracker {

@@ -6,7 +6,7 @@ use std::mem::take;
 use futures_util::future::join_all;
 use zooid_client::internal::expecting_denial;
 use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Op, acl};
-use zooid_proto::internal::counter_jump_acl;
+use zooid_proto::counter_jump_acl;
 
 use crate::path::{ancestors, child};
 use crate::read::MAX_IN_FLIGHT;
@@ -231,7 +231,7 @@ impl<T> BatchWriter<T> {
     /// Adds a [`Write::RaiseCounter`] by `steps`, after which the counter is `next`. If the steps do not fit in one
     /// transaction, it jumps to `next` where the server permits that. More than [`MAX_STEPS`] can only jump, so their
     /// rejection is that of the jump: `InvalidAcl` from a leader without that extension.
-    pub(crate) async fn push_raise(
+    pub async fn push_raise(
         &mut self,
         path: String,
         (steps, next): (u32, u32),

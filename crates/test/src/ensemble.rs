@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use zooid_client::Client;
 use zooid_ports::PortReservation;
-use zooid_runtime::internal::test_settings;
+use zooid_runtime::startup::test_settings;
 
 use crate::server::{STARTUP_TIMEOUT, Server, connect};
 

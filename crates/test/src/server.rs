@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use zooid_client::{Client, Options};
 use zooid_config::{Config, ConfigSources};
 use zooid_ports::PortReservation;
-use zooid_runtime::internal::test_settings::{CLIENT_PORT_ONLY, SERVER, lines};
+use zooid_runtime::startup::test_settings::{CLIENT_PORT_ONLY, SERVER, lines};
 use zooid_server::{StartError, serve_with};
 
 use crate::partition::PartitionSwitch;

@@ -1,6 +1,8 @@
 //! Holds the keys, trust store and handshake settings that connections share.
 
 use crate::key_material::KeyMaterial;
+use crate::renewal::is_renewal_overdue;
+use crate::trust::NameMismatch;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
@@ -441,6 +443,22 @@ impl Context {
         material
             .unwrap_or_else(|broken| broken.into_inner())
             .clone()
+    }
+
+    /// Like [`Context::accept_from`], and also admits a peer whose certificate is fit for a server of any host. After the
+    /// handshake, `mismatch` tells such a peer from one of `names`.
+    pub fn accept_from_any_server(
+        &self,
+        names: &[String],
+        mismatch: NameMismatch,
+    ) -> Box<dyn Filter> {
+        self.accept_peer(names, Some(mismatch))
+    }
+
+    /// Whether [`is_renewal_overdue`] holds for any of the certificates that [`Context::expires`] considers.
+    pub fn has_overdue_certificate(&self, now: SystemTime) -> bool {
+        let mut lifetimes = self.lifetimes().into_iter();
+        lifetimes.any(|lifetime| is_renewal_overdue(lifetime, now))
     }
 }
 

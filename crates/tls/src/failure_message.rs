@@ -3,10 +3,9 @@
 use std::net::IpAddr;
 
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
-use zooid_proto::internal::connect_reason::NEEDS_CERTIFICATE;
+use zooid_proto::connect_reason::NEEDS_CERTIFICATE;
 
-use crate::certificate::strip_ipv6_decoration;
-use crate::certificate::{CertificateInfo, sanitize_for_log};
+use crate::certificate::{CertificateInfo, sanitize_for_log, strip_ipv6_decoration};
 
 /// Explains why the peer's certificate was rejected. `chain` starts with the leaf.
 pub(crate) fn refused(

@@ -13,9 +13,6 @@ mod failure_message;
 mod files;
 mod filter;
 mod https;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 mod java_rules;
 mod key_material;
 mod keys;
@@ -24,7 +21,6 @@ mod path;
 mod pkix;
 mod probe;
 mod raw_certificate;
-#[cfg(feature = "internal")]
 mod renewal;
 mod revocation;
 pub mod settings;
@@ -40,9 +36,11 @@ pub use error::TlsError;
 pub use https::https_client_config;
 pub use probe::Probe;
 pub use raw_certificate::lifetime;
+pub use renewal::is_renewal_overdue;
 pub use rustls::pki_types::CertificateDer;
 pub use settings::{ClientAuth, Settings, StoreFile};
 pub use stores::{KeyEntry, StoreError, read_keys, read_password, read_trust};
 pub use strength::{weak_certificates, weak_in_chain, weak_key};
 pub use subject::{InvalidSubjectError, subject};
 pub use summary::CertificateSummary;
+pub use trust::NameMismatch;

@@ -67,7 +67,6 @@ impl TrustStore {
 }
 
 /// Why the name in a certificate does not match. It is empty if the name does.
-#[cfg_attr(not(feature = "internal"), allow(unreachable_pub))]
 pub type NameMismatch = Arc<OnceLock<String>>;
 
 /// The certificate verifier of one connection.

@@ -416,7 +416,8 @@ impl Tree {
         }
     }
 
-    pub(crate) fn forget(&mut self, path: &str) {
+    /// Removes a node and its descendants from a tree that has only a part of the data. The parent's stat is unchanged.
+    pub fn forget(&mut self, path: &str) {
         let hash = self.index.hash(path);
         if let Some(id) = self.find_hashed(path, hash) {
             self.remove_descendants(id);

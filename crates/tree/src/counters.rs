@@ -8,7 +8,7 @@ use crate::arena::NodeId;
 use crate::tree::Tree;
 
 /// The counter value at which a parent is reported: three quarters of the range.
-pub const HIGH_CHILD_COUNTER: i32 = zooid_proto::internal::HIGH_CHILD_COUNTER;
+pub const HIGH_CHILD_COUNTER: i32 = zooid_proto::HIGH_CHILD_COUNTER;
 
 /// A parent whose child counter has reached [`HIGH_CHILD_COUNTER`].
 #[derive(Debug, Clone, PartialEq, Eq)]

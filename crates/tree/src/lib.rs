@@ -14,8 +14,6 @@
 //! - `memory`: the estimate of a tree's memory
 //! - [`watch`]: watches and the events that they produce
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 pub mod acl;
 mod allocation;
 pub mod apply;
@@ -23,9 +21,6 @@ mod arena;
 mod counters;
 pub mod digest;
 mod index;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod listing;
 pub mod load;
 mod memory;
@@ -48,9 +43,12 @@ pub use counters::{CounterNearOverflow, HIGH_CHILD_COUNTER};
 pub use digest::{DIGEST_VERSION, digest_after_stat_change, node_digest};
 pub use index::PathHash;
 pub use listing::LargeListing;
+pub use load::batch::{BatchHasher, BatchLoader, IndexJob, SnapshotBatch};
 pub use load::{LoadError, TreeLoader};
 pub use owner::EphemeralType;
 pub use quota::{QuotaStats, QuotaView, quota_subtree};
+pub use reap::{ReapCursor, ReapStep};
+pub use subtree_size::{SubtreeCounter, SubtreeSize};
 pub use tree::{NodeRef, Tree, TreeOptions, client_cversion};
 pub use visit::Traversal;
 pub use walk::SnapshotWalk;

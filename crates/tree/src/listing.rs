@@ -66,7 +66,7 @@ impl NodeRef<'_> {
     }
 
     /// The size of the encoded names.
-    pub(crate) fn listing_bytes(&self) -> usize {
+    pub fn listing_bytes(&self) -> usize {
         if self.child_count() >= MIN_CACHED_CHILDREN
             && let Ok(Some((id, names))) = self.tree.listings.cached.lock().as_deref()
             && *id == self.id

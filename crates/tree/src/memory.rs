@@ -44,4 +44,9 @@ impl Tree {
             false => acl_bytes(list) as u64,
         }
     }
+
+    /// Frees some blocks of slots that deleted nodes have left empty. Returns whether there may be more.
+    pub fn trim(&mut self) -> bool {
+        self.nodes.trim() || self.exts.trim()
+    }
 }

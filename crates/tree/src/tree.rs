@@ -4,8 +4,7 @@ use crate::acl::{AclId, AclTable};
 use crate::allocation::allocated;
 use crate::arena::{NONE, Node, NodeExtension, NodeId, ROOT, Slab};
 use crate::digest::{child_digest, is_internal_dir, node_digest, with_new_stat};
-use crate::index::split;
-use crate::index::{PathHash, PathIndex};
+use crate::index::{PathHash, PathIndex, split};
 use crate::name_index::Listings;
 use crate::owner::EphemeralType;
 use crate::payload::{Payload, PayloadStore, RelocatedPayload};
@@ -13,9 +12,9 @@ use crate::quota::Quotas;
 use crate::walk::ActiveWalks;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
-use zooid_proto::internal::{POLICY_MAGIC, is_policy};
 use zooid_proto::path::{self};
 use zooid_proto::records::{Acl, Stat, StatPersisted, perms};
+use zooid_proto::reserved::{POLICY_MAGIC, is_policy};
 
 /// The paths that [`Tree::prefetch`] loads. Their cache lines fit a second-level cache many times.
 const MAX_PREFETCHED: usize = 256;
@@ -210,7 +209,7 @@ impl Tree {
 
     /// Prefetches the next batch of a long multi, if one is due after `done` operations.
     #[inline]
-    pub(crate) fn prefetch_multi<'p>(
+    pub fn prefetch_multi<'p>(
         &self,
         done: usize,
         rest: impl ExactSizeIterator<Item = Option<&'p str>>,
@@ -770,6 +769,13 @@ impl Tree {
             children.shrink_to(half);
         }
     }
+
+    /// Like [`forget`], for a node's data only. The tree's digest and size are then meaningless.
+    pub fn forget_data(&mut self, path: &str) {
+        if let Some(id) = self.find(path) {
+            self.put_data(id, None);
+        }
+    }
 }
 
 /// The position at which a new node is inserted.
@@ -807,8 +813,9 @@ impl<'t> NodeRef<'t> {
         is_policy(&self.path())
     }
 
+    /// The node's data, even if it is the policy.
     #[inline]
-    pub(crate) fn stored_data(&self) -> Option<&'t [u8]> {
+    pub fn stored_data(&self) -> Option<&'t [u8]> {
         self.tree.data_of(self.id)
     }
 

@@ -354,14 +354,14 @@ impl Watches {
     }
 
     /// Returns the memory that a connection's watches would use if it shared no paths.
-    pub(crate) fn bytes_of(&self, conn: ConnId) -> usize {
+    pub fn bytes_of(&self, conn: ConnId) -> usize {
         let slot = self.slots.get(&conn);
         slot.map_or(0, |&slot| self.conns[slot].bytes)
     }
 
     /// Returns each connection that has watches, with the number of its paths, its
     /// [`Watches::bytes_of`], and the usage of its group.
-    pub(crate) fn holders(&self) -> impl Iterator<Item = (ConnId, usize, usize, &WatchUsage)> {
+    pub fn holders(&self) -> impl Iterator<Item = (ConnId, usize, usize, &WatchUsage)> {
         let conns = (0..self.conns.end()).map(|slot| &self.conns[slot]);
         (conns.filter(|conn| !conn.paths.is_empty()))
             .map(|conn| (conn.id, conn.paths.len(), conn.bytes, &*conn.group_usage))
@@ -433,7 +433,7 @@ impl Watches {
     }
 
     /// Returns an upper bound on the connections that learn of a change of `path`, without those that list its parent.
-    pub(crate) fn max_watchers(&self, path: &str) -> usize {
+    pub fn max_watchers(&self, path: &str) -> usize {
         let paths = watched_ancestors(&self.recursive, path).chain([path]);
         paths
             .filter_map(|it| self.find(it))
@@ -482,11 +482,7 @@ impl Watches {
     }
 
     /// Returns the paths that a connection watches from position `start` on, each with whether it does so recursively.
-    pub(crate) fn paths_of(
-        &self,
-        conn: ConnId,
-        start: usize,
-    ) -> impl Iterator<Item = (&str, bool)> {
+    pub fn paths_of(&self, conn: ConnId, start: usize) -> impl Iterator<Item = (&str, bool)> {
         self.slots.get(&conn).into_iter().flat_map(move |&slot| {
             let ids = self.conns[slot].paths.iter().skip(start);
             ids.map(move |&id| (&*self.paths[id].path, self.flags(id, slot) & RECURSIVE != 0))
@@ -616,7 +612,8 @@ impl Watches {
         }
     }
 
-    pub(crate) fn trim(&mut self) -> bool {
+    /// Like [`trim_tree`], for the slots of removed watches.
+    pub fn trim(&mut self) -> bool {
         self.paths.trim() || self.watch_lists.trim()
     }
 

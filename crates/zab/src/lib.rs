@@ -5,8 +5,6 @@
 //! executes the resulting [`Effect`]s. Transactions are opaque except for their header and the
 //! configuration in a reconfiguration.
 
-#![cfg_attr(not(feature = "internal"), allow(dead_code, unreachable_pub))]
-
 pub mod boot;
 mod cause;
 mod conditional_commit;
@@ -22,9 +20,6 @@ mod handler;
 mod handlers;
 mod headroom;
 mod history;
-#[cfg(feature = "internal")]
-#[doc(hidden)]
-pub mod internal;
 pub mod io;
 #[cfg(feature = "mutations")]
 pub mod java;
@@ -57,15 +52,21 @@ mod vote;
 
 pub use boot::{LogSyncPolicy, PeerSettings, RecoveredPeerState};
 pub use cause::ElectionCause;
+pub use conditional_commit::{LOGGED, REQUEST_LOGGED};
 pub use headroom::Headroom;
 pub use io::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Port, Proposal, Role, Sid, SyncReport,
 };
+pub use log_limiter::LogLimiter;
+pub use mutations::report::ReportSafeguard;
 pub use notice::{Notice, PeerOutput};
 pub use options::PeerOptions;
+pub use own_hosts::{IsLocalFn, OwnHosts};
 pub use peer::Peer;
+pub use peer::view::{JoinFailure, MemberView, QuorumView};
 pub use quorum::is_quorum;
 pub use reconfig::ReconfigRequest;
+pub use repair::{DataReport, Eligibility, VotingEvidence, is_unlogged_proposal, reconcile};
 pub use repair::{DataState, DataStatus, DigestTrace};
 pub use status::{LeaderMeasurement, LearnerStatus, Status, ZabState};
 pub use transfer_error::TransferError;

@@ -33,14 +33,14 @@ pub struct PeerOptions {
     /// Whether the log is acknowledged without a sync (`forceSync=no`).
     pub skips_sync: bool,
     /// Whether the server founds no ensemble while a voter is absent, which may still have its former data.
-    pub(crate) awaits_all_voters: bool,
+    pub awaits_all_voters: bool,
     /// The newest stored membership. If it omits this server, the server starts with a copy that lists
     /// it, which no other member may take for a committed one.
-    pub(crate) stored_membership: Option<String>,
+    pub stored_membership: Option<String>,
     /// This server's line in its configuration. A stored membership may come from another host's disk.
-    pub(crate) configured_line: Option<Member>,
+    pub configured_line: Option<Member>,
     /// Whether the server is empty because a wrong directory hides its database.
-    pub(crate) has_hidden_data: bool,
+    pub has_hidden_data: bool,
     /// Lets the server recognise that a membership gives its ID to another host.
-    pub(crate) is_local: Option<IsLocalFn>,
+    pub is_local: Option<IsLocalFn>,
 }

@@ -194,7 +194,8 @@ impl Peer {
         self.set_last_counter(counter);
     }
 
-    pub(crate) fn set_last_counter(&mut self, counter: u32) {
+    /// Makes this leader's epochs end at `counter`.
+    pub fn set_last_counter(&mut self, counter: u32) {
         self.core.last_counter = counter;
     }
 

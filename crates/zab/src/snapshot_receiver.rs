@@ -1,7 +1,6 @@
 //! Finds the end of a snapshot in the byte stream from the leader, which does not announce its
 //! length.
 
-use zooid_proto::internal::skip_snapshot_items;
 use zooid_proto::quorum::{Limits, SnapshotDecoder, SnapshotStreamError};
 
 /// A snapshot that is still arriving.
@@ -47,7 +46,7 @@ impl SnapshotReceiver {
 
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<SnapshotChunk, SnapshotStreamError> {
         self.decoder.push(bytes);
-        let complete = skip_snapshot_items(&mut self.decoder)?;
+        let complete = self.decoder.skip_items()?;
         let rest = complete.then(|| self.decoder.take_rest());
         let taken = bytes.len() - rest.as_ref().map_or(0, Vec::len);
         self.total += taken as u64;

@@ -37,7 +37,7 @@ const CONFIG_LAYOUT: Layout = Layout {
         "reload",
         "reports",
     ],
-    unordered: &["internal"],
+    unordered: &[],
 };
 
 const NODE_LAYOUT: Layout = Layout {
@@ -56,7 +56,7 @@ const NODE_LAYOUT: Layout = Layout {
         "member",
     ],
     // `state` has a field for each component.
-    unordered: &["state", "internal"],
+    unordered: &["state"],
 };
 
 const RUNTIME_LAYOUT: Layout = Layout {
@@ -78,8 +78,8 @@ const RUNTIME_LAYOUT: Layout = Layout {
         "clients",
         "startup",
     ],
-    // `state` has a field for each component, and the other two export items from all folders.
-    unordered: &["state", "internal"],
+    // `state` has a field for each component.
+    unordered: &["state"],
 };
 
 /// Checks each crate in [`LAYOUTS`].

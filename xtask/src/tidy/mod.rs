@@ -4,7 +4,6 @@ mod arrows;
 mod crate_index;
 mod cycles;
 mod folders;
-mod internal;
 mod manual;
 mod profiles;
 mod shared_build;
@@ -38,7 +37,6 @@ pub(crate) fn check() -> Result<Report> {
         arrows::directions(&metadata),
         arrows::layer_order(arrows::LAYERS),
         crate_index::stale(&metadata, &files)?,
-        internal::declarations(&files),
         arrows::pure_crates(&metadata),
         arrows::lints(&metadata),
         arrows::test_binaries(&metadata),

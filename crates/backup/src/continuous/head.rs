@@ -18,8 +18,6 @@
 //! - The *tool* is the `zooid backup` command, which also writes checkpoints, but takes no lease.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
-use zooid_proto::internal::last_common;
-
 use super::lease::{ArchiverTiming, released_checkpoint};
 use super::member::{BackupMember, Relation};
 use crate::checkpoint::{CheckpointDetails, Predecessor, StoredCheckpoint};
@@ -129,7 +127,7 @@ impl TimelineHead {
         if self.relation != Relation::Foreign {
             return None;
         }
-        let last_common = last_common(&member.history, &self.details.history)?;
+        let last_common = member.history.last_common(&self.details.history)?;
         // An epoch history does not record where its newest epoch ends, so the member may have stopped earlier.
         Some(last_common.min(member.last_transaction.unwrap_or(i64::MAX)))
     }

@@ -16,7 +16,6 @@
 //!   first transaction.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
-use zooid_proto::internal::successor;
 use zooid_proto::zxid::counter;
 
 use super::head::TimelineHead;
@@ -281,7 +280,7 @@ impl Inventory {
             // No segment ends at an epoch start, so a gap that ends there is closed only by uploading the next transaction too.
             // `history`, the member's record of each epoch's first transaction, gives its zxid.
             let upto = match counter(gap.upto) {
-                0 => successor(history, gap.upto).min(verified),
+                0 => history.successor(gap.upto).min(verified),
                 _ => gap.upto,
             };
             let mut after = gap.after;

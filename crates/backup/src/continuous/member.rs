@@ -12,7 +12,6 @@
 
 use std::collections::BTreeSet;
 
-use zooid_proto::internal::{shares_epoch, shares_fork, successor};
 use zooid_proto::zxid::{counter, make};
 
 use crate::lineage::{HistoryPosition, TxnFingerprint, is_renewal};
@@ -111,7 +110,7 @@ impl BackupMember {
         zxid >= self.committed
             || self
                 .first_logged
-                .is_some_and(|first| first <= successor(&self.history, zxid))
+                .is_some_and(|first| first <= self.history.successor(zxid))
     }
 
     /// Compares a zxid of a timeline with this history. `theirs` is the timeline's epoch history. `is_logged` says whether the
@@ -158,7 +157,7 @@ impl BackupMember {
         // A standalone server holds no elections, so its clones stay in its epoch. A shared epoch is then accepted only if a gap
         // will follow `zxid`, so that no restore replays this server's log on top of a clone's.
         let is_epoch_conclusive = !self.is_standalone || !self.has_log_after(zxid);
-        (is_epoch_conclusive && shares_epoch(&self.history, theirs, zxid))
-            || shares_fork(&self.history, theirs, zxid)
+        (is_epoch_conclusive && self.history.shares_epoch(theirs, zxid))
+            || self.history.shares_fork(theirs, zxid)
     }
 }

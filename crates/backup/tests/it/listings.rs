@@ -1,10 +1,8 @@
 //! Compares the listings that need bounded memory with the whole catalog.
 
-use zooid_backup::internal::{
-    Extent, catalog_at, extend_outline, list_timelines, open_history, outline, visit_slices,
-};
 use zooid_backup::{
-    Archive, BackupObject, Catalog, EncryptionKeys, PointInTime, Timeline, TimelineEntry,
+    Archive, BackupObject, Catalog, EncryptionKeys, Extent, History, PointInTime, Timeline,
+    TimelineEntry,
 };
 use zooid_proto::Compression;
 
@@ -43,20 +41,18 @@ async fn archive(dir: &std::path::Path) -> (Archive, TimelineEntry) {
 async fn an_outline_has_the_ranges_of_the_catalog() {
     let dir = tempfile::tempdir().unwrap();
     let (archive, line) = archive(dir.path()).await;
-    let outlined = outline(&archive).unwrap().timelines.remove(0);
+    let outlined = archive.outline().unwrap().timelines.remove(0);
     assert_eq!((outlined.pieces.len(), line.gaps.len()), (2, 1));
     assert_eq!(
         (&outlined.spans, &outlined.gaps, outlined.bytes),
         (&line.spans, &line.gaps, line.bytes)
     );
     assert_eq!(
-        list_timelines(&archive, None).await.unwrap(),
+        archive.list_timelines(None).await.unwrap(),
         std::slice::from_ref(&line.timeline)
     );
     assert_eq!(
-        list_timelines(&archive, Some(&line.timeline))
-            .await
-            .unwrap(),
+        archive.list_timelines(Some(&line.timeline)).await.unwrap(),
         []
     );
 }
@@ -65,16 +61,16 @@ async fn an_outline_has_the_ranges_of_the_catalog() {
 async fn an_extended_outline_equals_a_new_one_until_a_gap_appears() {
     let dir = tempfile::tempdir().unwrap();
     let (archive, line) = archive(dir.path()).await;
-    let known = outline(&archive).unwrap();
+    let known = archive.outline().unwrap();
     archive
         .put_segment(&line.timeline, piece(60, 70))
         .await
         .unwrap();
-    let extended = extend_outline(&archive, &known).unwrap().unwrap();
+    let extended = archive.extend_outline(&known).unwrap().unwrap();
     let summary = |it: &TimelineEntry| (it.spans.clone(), it.gaps.clone(), it.bytes);
     assert_eq!(
         summary(&extended.timelines[0]),
-        summary(&outline(&archive).unwrap().timelines[0])
+        summary(&archive.outline().unwrap().timelines[0])
     );
 
     let file = snapshot(dir.path(), 80, Compression::Plain);
@@ -82,7 +78,7 @@ async fn an_extended_outline_equals_a_new_one_until_a_gap_appears() {
         .put_snapshot(&line.timeline, &file, time_of(80))
         .await
         .unwrap();
-    assert!(extend_outline(&archive, &extended).unwrap().is_none());
+    assert!(archive.extend_outline(&extended).unwrap().is_none());
 }
 
 #[tokio::test]
@@ -120,7 +116,7 @@ async fn the_catalog_of_a_point_answers_like_the_whole_one() {
             PointInTime::Zxid(zxid),
             PointInTime::Time(time_of(zxid) + 1),
         ] {
-            let partial = catalog_at(&archive, &at, None).unwrap();
+            let partial = archive.catalog_at(&at, None).unwrap();
             assert_eq!(answer(&partial, at, zxid), answer(&whole, at, zxid), "{at}");
             assert_eq!(
                 answer(&partial, PointInTime::Latest, i64::MAX),
@@ -129,7 +125,7 @@ async fn the_catalog_of_a_point_answers_like_the_whole_one() {
         }
     }
     let names = |at| {
-        catalog_at(&archive, &at, None).unwrap().timelines[0]
+        archive.catalog_at(&at, None).unwrap().timelines[0]
             .pieces
             .len()
     };
@@ -148,7 +144,7 @@ async fn slices_have_every_object_and_each_gap_once() {
         slices.push(slice);
         Ok(())
     };
-    visit_slices(&archive, &line, 2, &mut keep).unwrap();
+    archive.visit_slices(&line, 2, &mut keep).unwrap();
     assert!(
         slices.len() > 3 && slices.iter().all(|it| it.pieces.len() <= 4),
         "{slices:#?}"
@@ -183,7 +179,7 @@ async fn a_history_from_a_zxid_omits_what_precedes_its_snapshot() {
         put.await.unwrap();
     }
     let from = |zxid| {
-        let history = open_history(&place, None, None, &PointInTime::Latest, Extent::From(zxid));
+        let history = History::select(&place, None, None, &PointInTime::Latest, Extent::From(zxid));
         let history = history.unwrap();
         let chain = history.chain(&PointInTime::Zxid(zxid)).unwrap();
         (chain.snapshot.zxid(), history.begins().count())

@@ -10,8 +10,8 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use zooid_backup::{Archive, BackupError, Catalog, EncryptionKeys, Retention};
 use zooid_ops::backup::{self, Server, Source};
-use zooid_ops::internal::locate::{first_serving, has_live_token, local_member};
-use zooid_ops::internal::{ListingWithKeys, gaps_between, verify_in_slices};
+use zooid_ops::locate::{first_serving, has_live_token, local_member};
+use zooid_ops::{ListingWithKeys, gaps_between, verify_in_slices};
 use zooid_options::SessionArgs;
 use zooid_store::DataDirs;
 
@@ -259,7 +259,7 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         age_ms: args.retain_days.map(|days| i64::from(days) * DAY_MS),
         snapshots: args.retain_snapshots.map(|count| count as usize),
     };
-    if args.archive.key_file.is_none() && zooid_ops::internal::may_have_hashes(&source) {
+    if args.archive.key_file.is_none() && zooid_ops::backup::may_have_hashes(&source) {
         crate::output::print_error(
             "warning: the backup has the password hashes of any users in the policy: encrypt it with --key-file",
         );
@@ -283,7 +283,7 @@ fn list(args: &ArchiveArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn verify(args: &ArchiveArgs) -> anyhow::Result<ExitCode> {
-    let (archive, outline) = args.open_existing(zooid_backup::internal::outline)?;
+    let (archive, outline) = args.open_existing(zooid_backup::Archive::outline)?;
     let verification = during("verifying", || verify_in_slices(&archive, &outline))?;
     args.print(&verification, report::verification)?;
     Ok(ExitCode::from(u8::from(!verification.is_intact)))

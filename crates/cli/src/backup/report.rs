@@ -2,10 +2,9 @@
 
 use std::fmt::Write as _;
 
-use zooid_backup::PointInTime;
-use zooid_backup::internal::KeyRange;
+use zooid_backup::{KeyRange, PointInTime};
+use zooid_ops::ListingWithKeys;
 use zooid_ops::backup::{CreatedBackup, DAMAGE_ADVICE, Verification};
-use zooid_ops::internal::ListingWithKeys;
 
 use crate::text;
 

@@ -12,8 +12,7 @@ use zooid_link::{Event, SourceEndpoints, Stream, StreamEndReason, StreamOptions,
 use zooid_model::api::changes::Heartbeat;
 use zooid_model::id::{HexId, parse_id};
 use zooid_model::units;
-use zooid_ops::internal::locate::local_http;
-use zooid_options::internal::at_member;
+use zooid_ops::locate::local_http;
 use zooid_options::{HttpArgs, HttpConnection};
 use zooid_subtree::path::relative;
 
@@ -79,7 +78,7 @@ pub(crate) fn run(args: &ChangesArgs) -> anyhow::Result<ExitCode> {
         None => args.connection.resolve()?,
         file => {
             let (server, token, ca) = local_http(&find_config(file.clone(), None)?)?;
-            at_member(&args.connection, server, token, ca).resolve()?
+            args.connection.at_member(server, token, ca).resolve()?
         }
     };
     let wants = StreamOptions {

@@ -8,8 +8,8 @@ use clap::Args;
 use zooid_config::Config;
 use zooid_health::{HealthState, ProbeFailure, Survey};
 use zooid_model::units::seconds;
-use zooid_ops::internal::add_access_details;
-use zooid_ops::internal::locate::current_addresses;
+use zooid_ops::add_access_details;
+use zooid_ops::locate::current_addresses;
 use zooid_options::{ConnectionArgs, SettingOrigin};
 use zooid_probe::Prober;
 
@@ -47,10 +47,8 @@ impl EnsembleArgs {
         let (mut connection, member) = target.resolve_with_member(Reach::AllMembers)?;
         // A former member may still be running on this host.
         if let Some(config) = target.selecting_file().and_then(read_config)
-            && let Some(own) = zooid_ops::internal::locate::unlisted_server(
-                &config,
-                connection.security.tls.is_some(),
-            )
+            && let Some(own) =
+                zooid_ops::locate::unlisted_server(&config, connection.security.tls.is_some())
         {
             connection.servers += &format!(",{own}");
         }

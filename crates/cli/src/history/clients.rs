@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use tokio::time::timeout;
-use zooid_health::internal::{MAX_SESSIONS, SessionClients};
+use zooid_health::{MAX_SESSIONS, SessionClients};
 use zooid_history::AuditIndex;
 use zooid_ops::administrator::Administrator;
-use zooid_ops::internal::{locate, session_history};
+use zooid_ops::{locate, session_history};
 
 use super::format::Entry;
 use super::location::LocationArgs;

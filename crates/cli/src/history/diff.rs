@@ -5,8 +5,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use zooid_backup::PointInTime;
-use zooid_history::ChangeKind;
-use zooid_history::internal::{Query, Record};
+use zooid_history::{ChangeKind, Query, Record};
 use zooid_subtree::display::json_line;
 
 use super::json::ChangeJson;

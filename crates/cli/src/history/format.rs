@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use zooid_backup::PointInTime;
-use zooid_history::internal::LoggedTransaction;
-use zooid_history::{AuditIndex, AuditedClient};
+use zooid_history::{AuditIndex, AuditedClient, LoggedTransaction};
 use zooid_model::api::session_history::SessionClient;
 use zooid_model::id::HexId;
 use zooid_subtree::display::{Time, json_line};

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use clap::Args;
 use zooid_history::Sources;
 use zooid_link::SourceEndpoints;
-use zooid_options::internal::{context_flag, resolve_http, selects_ensemble, split};
 use zooid_options::{ConnectionArgs, HttpConnection};
 
 use super::source::{HistorySource, LocalFiles, RemoteEnsemble};
@@ -64,7 +63,7 @@ impl LocationArgs {
         if self.http_server.is_some() || is_named && role == EnsembleRole::Source {
             return self.ensemble();
         }
-        let is_selected = selects_ensemble(&self.connection);
+        let is_selected = self.connection.selects_ensemble();
         match self.files() {
             Ok(files) if files.has_history() => {
                 // A script has always read these files without a message.
@@ -84,12 +83,12 @@ impl LocationArgs {
 
     /// Whether `--server` or `--context` is given.
     pub(super) fn names_ensemble(&self) -> bool {
-        let (server, session) = split(&self.connection);
-        server.is_some() || context_flag(session).is_some()
+        let (server, session) = (self.connection.server.as_deref(), &self.connection.session);
+        server.is_some() || session.context_flag().is_some()
     }
 
     fn ensemble(&self) -> anyhow::Result<HistorySource> {
-        let (connection, chroot) = resolve_http(&self.connection, self.http_server.as_deref())?;
+        let (connection, chroot) = self.connection.resolve_http(self.http_server.as_deref())?;
         let HttpConnection {
             servers,
             user,

@@ -8,8 +8,7 @@ use std::process::ExitCode;
 use clap::Args;
 use jiff::Timestamp;
 use zooid_backup::PointInTime;
-use zooid_history::AuditIndex;
-use zooid_history::internal::{Query, Record};
+use zooid_history::{AuditIndex, Query, Record};
 
 use super::clients::ClientNames;
 use super::format::{Entry, Format};

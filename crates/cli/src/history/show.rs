@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use zooid_backup::PointInTime;
-use zooid_history::internal::{Depth, PastNode, Query, Record};
+use zooid_history::{Depth, PastNode, Query, Record};
 use zooid_model::id::HexId;
 use zooid_subtree::acl;
 use zooid_subtree::display::{self, json_line};

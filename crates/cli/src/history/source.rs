@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use zooid_config::Config;
-use zooid_history::internal::{Query, QuerySummary, Record, ReplayResult, ReplaySource, data_dirs};
-use zooid_history::{AuditIndex, NoHistoryError, Sources, TransactionNotFound};
-use zooid_link::SourceEndpoints;
-use zooid_link::internal::get_json;
+use zooid_history::{
+    AuditIndex, NoHistoryError, Query, QuerySummary, Record, ReplayResult, ReplaySource, Sources,
+    TransactionNotFound,
+};
+use zooid_link::{SourceEndpoints, get_json};
 use zooid_model::api::sessions::Sessions;
 use zooid_tree::visit::is_below;
 
@@ -168,7 +169,7 @@ impl LocalFiles {
     /// Whether the data directory has a snapshot or a log that this user can list.
     pub(super) fn has_history(&self) -> bool {
         let files = &zooid_store::OsFileSystem;
-        data_dirs(&self.sources).is_some_and(|dirs| {
+        self.sources.dirs().is_some_and(|dirs| {
             dirs.snapshots(files).is_ok_and(|all| !all.is_empty())
                 || dirs.logs(files).is_ok_and(|all| !all.is_empty())
         })
@@ -177,7 +178,7 @@ impl LocalFiles {
     /// Fails if the query loads the whole tree, and that does not fit in memory.
     fn require_memory(&self, query: &Query) -> anyhow::Result<()> {
         let is_whole_tree = query.selection().is_some_and(|it| it.is_all());
-        match data_dirs(&self.sources).filter(|_| is_whole_tree) {
+        match self.sources.dirs().filter(|_| is_whole_tree) {
             Some(dirs) => self.memory.require_tree(&dirs, query.trees() as u64),
             None => Ok(()),
         }

@@ -10,9 +10,8 @@ use clap::Args;
 use tokio::time::{sleep, timeout};
 use zooid_backup::PointInTime;
 use zooid_client::{Client, Options};
-use zooid_history::ChangeKind;
-use zooid_history::internal::{Query, identify_by_nodes, undo_plan};
 use zooid_history::undo::{EnsembleMatch, UndoError, UndoPlan, UndoResult};
+use zooid_history::{ChangeKind, Query};
 use zooid_options::{Connection, SettingOrigin};
 use zooid_tree::visit::is_below;
 
@@ -73,7 +72,7 @@ pub(super) fn run(args: &UndoArgs, source: &HistorySource) -> anyhow::Result<Exi
         records.push(record);
         Ok(())
     })?;
-    let undo = undo_plan(zxid, records)?;
+    let undo = UndoPlan::from_records(zxid, records)?;
     if undo.changes().len() == 0 {
         bail!(
             "transaction {zxid:#x} changed no such node: `zooid show {zxid:#x}` prints what it did"
@@ -196,7 +195,7 @@ async fn identify_remote(
     client: &Client,
     ensemble: &RemoteEnsemble,
 ) -> anyhow::Result<EnsembleMatch> {
-    match identify_by_nodes(undo, client).await? {
+    match undo.identify_by_nodes(client).await? {
         EnsembleMatch::Unknown => {}
         found => return Ok(found),
     }

@@ -1,11 +1,9 @@
 //! Presents the source's subtree ACLs that the target of a link lacks.
 
 use zooid_client::Client;
-use zooid_link::SourceEndpoints;
-use zooid_link::internal::{RuleCopy, RuleWarning, check_rules};
+use zooid_link::{RuleCopy, RuleWarning, SourceEndpoints, check_rules};
 use zooid_model::terminal::escape;
 use zooid_ops::shell::quote;
-use zooid_options::internal::context_flag;
 
 use super::TargetArgs;
 use crate::output::print_error;
@@ -57,7 +55,7 @@ fn command(copy: &RuleCopy, args: &TargetArgs) -> String {
     let options = match &config {
         Some(config) => vec![("--config", Some(&**config))],
         None => vec![
-            ("--context", context_flag(&args.session)),
+            ("--context", args.session.context_flag()),
             ("--server", args.to.as_deref()),
         ],
     };

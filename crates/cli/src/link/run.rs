@@ -4,10 +4,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 use zooid_config::{LogFormat, MessagesConfig};
-use zooid_link::internal::RuleMonitor;
 use zooid_link::metrics::LinkProbe;
 use zooid_link::supervisor::Shutdown;
-use zooid_link::{PathMap, direct};
+use zooid_link::{PathMap, RuleMonitor, direct};
 use zooid_options::SourceArgs;
 use zooid_options::link::{ListenArgs, PreviousSourceArgs, ReplicationArgs};
 use zooid_runtime::platform::systemd;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use zooid_link::status::{self, LinkCondition, LinkStatus, WriteFence};
 use zooid_model::id::HexId;
 use zooid_model::link::Problems;
-use zooid_ops::internal::locate::has_alarm;
+use zooid_ops::locate::has_alarm;
 use zooid_subtree::display::json_line;
 
 use super::print::timestamp;

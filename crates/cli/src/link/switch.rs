@@ -4,12 +4,10 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
 use clap::Args;
-use zooid_link::EphemeralPolicy;
-use zooid_link::internal::{CounterGapError, CounterGapPolicy, dry_run_switchover, run_switchover};
 use zooid_link::switchover::{ReverseLink, Switchover, SwitchoverError, TreeMismatchError};
-use zooid_options::internal::{context_flag, resolve_source, source_context};
+use zooid_link::{CounterGapError, CounterGapPolicy, EphemeralPolicy};
 use zooid_options::link::TrustArgs;
-use zooid_options::{Connection, SourceArgs};
+use zooid_options::{Connection, SessionArgs, SourceArgs};
 
 use super::print::{MAX_LISTED, ProgressPrinter, report, warn_about};
 use super::{TargetArgs, rules, with_session};
@@ -56,9 +54,9 @@ pub(super) struct SwitchArgs {
 
 pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
     let (http, to) = (args.source.resolve()?, args.target.resolve()?);
-    let from = match source_context(&args.source) {
+    let from = match args.source.from_context.as_deref() {
         Some(name) => {
-            let mut from = resolve_source(name, args.from_clients.as_deref())?;
+            let mut from = SessionArgs::resolve_source(name, args.from_clients.as_deref())?;
             let user = http.user.iter().filter(|_| args.source.from_user.is_some());
             from.auth.extend(user.map(|(name, password)| {
                 (
@@ -130,9 +128,7 @@ async fn switch(
         false => CounterGapPolicy::Refuse,
     };
     if args.dry_run {
-        let plan = dry_run_switchover(switchover, gaps)
-            .await
-            .map_err(explain)?;
+        let plan = switchover.dry_run_with(gaps).await.map_err(explain)?;
         return Ok(format!(
             "The switchover is possible. It fences {} in the source, with an estimated write outage of {:.2} s.\n{}\n",
             plan.roots.join(", "),
@@ -140,7 +136,7 @@ async fn switch(
             reverse_command(args, to, plan.reverse)
         ));
     }
-    let outcome = run_switchover(switchover, gaps, signals::stop()?).await;
+    let outcome = switchover.run_with(gaps, signals::stop()?).await;
     let outcome = outcome.map_err(explain)?;
     warn_about(&outcome.cleanup);
     let outage = outcome
@@ -181,8 +177,12 @@ fn reverse_command(args: &SwitchArgs, to: &str, link: Result<ReverseLink, String
     };
     let mut ends = format!("--name {}", quoted(&link.name));
     let mut switch_options = String::new();
-    let source = source_context(&args.source);
-    let target = context_flag(&args.target.session).filter(|_| source.is_some());
+    let source = args.source.from_context.as_deref();
+    let target = args
+        .target
+        .session
+        .context_flag()
+        .filter(|_| source.is_some());
     match target {
         Some(name) => ends += &format!(" --from-context {}", quoted(name)),
         None => switch_options += &format!(" --from-clients {to}"),

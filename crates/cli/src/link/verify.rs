@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use zooid_link::internal::{LaggingSequenceCounter, verify_with_counters};
-use zooid_link::verify::Report;
+use zooid_link::LaggingSequenceCounter;
+use zooid_link::verify::{Report, verify_with_counters};
 use zooid_options::SourceArgs;
 
 use super::print::{MAX_LISTED, ProgressPrinter, report};

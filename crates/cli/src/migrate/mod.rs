@@ -13,13 +13,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use zooid_config::ConfigSources;
 use zooid_health::{Finding, Level, worst};
 use zooid_model::units::seconds;
-use zooid_ops::internal::migrate::{
-    Inspection, assess, check_health, check_max_buffer, compare_settings, obstacles,
-    require_serving_member, steps,
-};
 use zooid_ops::migrate::{
-    self, AclScanOptions, CommandTemplates, MigrationOptions, MigrationStopReason,
-    SettingsComparison, Target,
+    self, AclScanOptions, CommandTemplates, Inspection, MigrationOptions, MigrationStopReason,
+    SettingsComparison, Target, assess, check_health, check_max_buffer, compare_settings,
+    obstacles, require_serving_member, steps,
 };
 use zooid_options::{Connection, ConnectionArgs, SettingOrigin};
 use zooid_probe::Prober;
@@ -246,7 +243,7 @@ async fn inspect(
 ) -> anyhow::Result<(Inspection, SettingsComparison)> {
     let mut inspection = Inspection::of(prober).await?;
     if let Some(admin) = member.and_then(|it| it.administrator()) {
-        zooid_ops::internal::add_access_details(
+        zooid_ops::add_access_details(
             &mut inspection.ensemble,
             admin,
             common.target() == Target::Java,

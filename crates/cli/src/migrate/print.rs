@@ -8,8 +8,7 @@ use serde::Serialize;
 use zooid_health::{
     Finding, Level, MemberSample, MemberSummary, SIZES, ServerReport, Survey, worst,
 };
-use zooid_ops::internal::migrate::steps;
-use zooid_ops::migrate::{AclScanReport, SettingsComparison, Target};
+use zooid_ops::migrate::{AclScanReport, SettingsComparison, Target, steps};
 use zooid_probe::hosts::host_of;
 use zooid_store::DataDirs;
 

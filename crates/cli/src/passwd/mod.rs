@@ -17,7 +17,7 @@ use crate::output;
 use crate::reload_args::{Mode, ReloadOptions};
 use crate::text::{ColumnAlignment, counted, table};
 use rotation::{Rotation, RotationArgs};
-use zooid_ops::internal::password_rotation;
+use zooid_ops::password_rotation;
 use zooid_ops::reload::{Edits, UserEdit};
 use zooid_options::password;
 use zooid_store::AtomicFile;
@@ -161,7 +161,7 @@ pub(crate) fn run_user(args: UserArgs) -> anyhow::Result<()> {
 
 fn list(admin: &AdminArgs, json: bool) -> anyhow::Result<()> {
     let ((users, failures), old) = admin.run(async |admin| {
-        let users = zooid_ops::internal::reload::users(admin).await?;
+        let users = zooid_ops::reload::users(admin).await?;
         Ok((users, password_rotation::list(admin).await?))
     })?;
     failures.iter().for_each(|it| output::print_error(it));

@@ -2,12 +2,12 @@
 
 use anyhow::{anyhow, ensure};
 use clap::Args;
-use zooid_ops::internal::password_rotation;
+use zooid_ops::password_rotation;
 use zooid_proto::Secret;
-use zooid_sasl::internal::{
-    Salt, hash_with_salt, lines_of, salt_of, with_old_password, without_old_password,
+use zooid_sasl::{
+    Salt, Service, hash_with_salt, lines_of, salt_of, scram, users, with_old_password,
+    without_old_password,
 };
-use zooid_sasl::{Service, scram, users};
 
 use crate::reload_args::{ReloadOptions, print_update};
 
@@ -46,7 +46,7 @@ impl Rotation<'_> {
                 outcome.await.map(Some)
             }
             None => {
-                let (users, _) = zooid_ops::internal::reload::users(admin).await?;
+                let (users, _) = zooid_ops::reload::users(admin).await?;
                 ensure!(users.contains_key(name), "there is no user {name}");
                 password_rotation::discard_old(admin, name, options.force).await
             }

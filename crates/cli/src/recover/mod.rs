@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use zooid_ops::internal::{RecoveryChoices, assess_with, recover_with};
-use zooid_ops::recover::RecoverOptions;
+use zooid_ops::RecoveryChoices;
+use zooid_ops::recover::{RecoverOptions, assess_with, recover_with};
 use zooid_ops::shell::quote;
 
 use crate::progress::during;

@@ -10,10 +10,10 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use zooid_backup::{PointInTime, Timeline};
 use zooid_client::Options;
-use zooid_ops::internal::{RestoreChoices, RestoredDirectory, restore_with};
 use zooid_ops::restore::{
     self, BackupSource, DirectoryOptions, LiveOptions, RestoreWarning, Scope, Source,
 };
+use zooid_ops::{RestoreChoices, RestoredDirectory, restore_with};
 use zooid_options::SessionArgs;
 use zooid_store::DataDirs;
 

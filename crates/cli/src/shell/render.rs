@@ -5,9 +5,8 @@ use std::fmt::Write as _;
 use zooid_client::{
     Acl, Error, ErrorCode, FailedAttempt, NoReplyReason, SessionState, WatchedEvent, perms,
 };
-use zooid_proto::internal::is_guarded;
 use zooid_proto::path::{PathError, parent};
-use zooid_proto::reserved::CLOSED;
+use zooid_proto::reserved::{CLOSED, is_guarded};
 use zooid_subtree::Problem;
 
 use crate::advice;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Args;
 use serde::Serialize;
 use zooid_health::{HealthState, Status, Survey, Verdict};
-use zooid_probe::internal::member_named;
+use zooid_probe::member_named;
 
 use crate::ensemble::args::{EnsembleArgs, finish, state_code};
 use crate::executor::block_on;

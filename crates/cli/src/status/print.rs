@@ -1,7 +1,9 @@
 //! Formats a verdict as one screen.
 
-use zooid_health::internal::{backup_health, last_election, leader_priorities};
-use zooid_health::{HealthState, Presence, RosterEntry, Survey, Verdict};
+use zooid_health::{
+    HealthState, Presence, RosterEntry, Survey, Verdict, backup_health, last_election,
+    leader_priorities,
+};
 use zooid_model::api::integrity::Integrity;
 
 use crate::ensemble::print::{SCREEN_WIDTH, marked_findings, wrap};

@@ -5,7 +5,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use zooid_model::terminal::escape;
-use zooid_ops::internal::subtree_acls::{RulePlan, RuleRequest, mode_name};
+use zooid_ops::subtree_acls::{RulePlan, RuleRequest, mode_name};
 
 use super::clients::{client_json, client_lines};
 use crate::admin_args::AdminArgs;

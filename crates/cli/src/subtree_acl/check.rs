@@ -7,8 +7,8 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::{Value, json};
 use zooid_model::terminal::escape;
-use zooid_ops::internal::subtree_acls;
-use zooid_runtime::internal::{AccessDecision, AclKind, CheckedAcl, NODE_OPERATIONS};
+use zooid_ops::subtree_acls;
+use zooid_runtime::{AccessDecision, AclKind, CheckedAcl, NODE_OPERATIONS};
 
 use super::acl_text;
 use crate::admin_args::AdminArgs;

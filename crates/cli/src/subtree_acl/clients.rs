@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 use zooid_model::terminal::escape;
 use zooid_ops::administrator::Member;
-use zooid_ops::internal::subtree_acls::{self, describe_age, mode_name};
-use zooid_runtime::internal::AffectedClient;
+use zooid_ops::subtree_acls;
+use zooid_ops::subtree_acls::{describe_age, mode_name};
+use zooid_runtime::AffectedClient;
 
 use crate::admin_args::{AdminArgs, warn_of_members};
 use crate::output::{print, print_json};

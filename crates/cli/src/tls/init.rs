@@ -53,7 +53,7 @@ pub(super) fn run(args: &InitArgs) -> Result<ExitCode> {
             continue;
         };
         match (
-            zooid_pki::internal::omitted_names(&args.dir, names),
+            zooid_pki::omitted_names(&args.dir, names),
             args.replace_names,
         ) {
             (omitted, false) => names.extend(omitted?),

@@ -11,7 +11,7 @@ use super::stdout;
 use crate::output::print_error;
 use crate::server_config::Properties;
 use zooid_ops::endpoint::ClientEndpoint;
-use zooid_ops::internal::locate;
+use zooid_ops::locate;
 use zooid_options::SecurityArgs;
 use zooid_probe::{DEFAULT_TIMEOUT, four_letter_word};
 

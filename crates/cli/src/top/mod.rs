@@ -10,9 +10,8 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use zooid_health::activity::Activity;
-use zooid_health::internal::{PolicyWait, activity_between, rankings};
-use zooid_health::ranking::Rankings;
-use zooid_health::{HealthState, Survey};
+use zooid_health::ranking::{Rankings, rankings};
+use zooid_health::{HealthState, PolicyWait, Survey, activity};
 use zooid_ops::administrator::Administrator;
 use zooid_probe::{ProbeDepth, Prober};
 
@@ -106,7 +105,7 @@ async fn top(
     settle(&mut prober, &mut wait, &mut survey).await;
     let mut sampled_at = Instant::now();
     let mut screen = Screen::open(!args.json && !args.once)?;
-    let idle = activity_between(&survey, &survey, 0.0);
+    let idle = activity::between(&survey, &survey, 0.0);
     screen.draw(|columns, lines| print::text(&survey, &idle, columns, lines))?;
     let mut deadline = Instant::now();
     for count in 1.. {
@@ -120,7 +119,7 @@ async fn top(
             _ => prober.collect(ProbeDepth::Live).await,
         };
         settle(&mut prober, &mut wait, &mut next).await;
-        let mut activity = activity_between(&survey, &next, sampled_at.elapsed().as_secs_f64());
+        let mut activity = activity::between(&survey, &next, sampled_at.elapsed().as_secs_f64());
         (survey, sampled_at) = (next, Instant::now());
         for (row, member) in activity.members.iter_mut().zip(survey.members()) {
             row.error = survey.trouble(member);

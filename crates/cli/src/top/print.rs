@@ -1,8 +1,7 @@
 //! Formats the activity of one interval as the lines of a screen.
 
 use zooid_health::activity::{Activity, MemberActivity};
-use zooid_health::internal::rankings;
-use zooid_health::ranking::{Load, Rankings};
+use zooid_health::ranking::{Load, Rankings, rankings};
 use zooid_health::{HealthState, Presence, RosterEntry, Survey, WHITELIST};
 
 use crate::text::{self, ColumnAlignment, fit, table};
@@ -253,7 +252,7 @@ mod tests {
             let name = format!("hot_path_requests_per_second{{path=\"{path}\",kind=\"read\"}}");
             set_metric(&mut sample, 1, &name, "5");
         }
-        let activity = zooid_health::internal::activity_between(&sample, &sample, 0.0);
+        let activity = zooid_health::activity::between(&sample, &sample, 0.0);
         assert_eq!(activity.paths.len(), 50);
         for (columns, lines) in [(80, 24), (40, 10), (200, 60)] {
             let screen = text(&sample, &activity, columns, lines);

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use zooid_client::Security;
 use zooid_config::{Config, ConfigSources};
-use zooid_health::internal::access_of;
 use zooid_probe::Prober;
 
 use crate::server::{Server, zooid};
@@ -43,7 +42,7 @@ async fn a_server_without_reloading_reports_its_policy_version() {
         let start = Instant::now();
         while start.elapsed() < DEADLINE {
             let survey = prober.survey().await;
-            if let Some(access) = survey.reports().find_map(|(_, it)| access_of(it)) {
+            if let Some(access) = survey.reports().find_map(|(_, it)| it.access.as_ref()) {
                 return sender.send(access.version).expect("the test waits");
             }
         }

@@ -157,7 +157,7 @@ impl Client {
     /// Whether `path`, with the chroot applied, is in the subtree of Zooid's administrator credentials or limit rules.
     /// Tools that change data leave those alone.
     pub fn is_guarded(&self, path: &str) -> bool {
-        zooid_proto::internal::is_guarded(&self.shared.chroot.prepend(path))
+        zooid_proto::reserved::is_guarded(&self.shared.chroot.prepend(path))
     }
 
     /// Deletes a subtree of at most `max_nodes` nodes in one transaction, if the server offers that.

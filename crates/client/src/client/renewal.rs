@@ -136,7 +136,6 @@ impl Client {
         }
     }
 
-    #[cfg(feature = "internal")]
     pub(crate) fn is_administrator(&self) -> bool {
         self.shared.status.borrow().is_administrator
     }

@@ -39,7 +39,6 @@ pub(crate) struct DenialWait {
 }
 
 impl DenialWait {
-    #[cfg(any(test, feature = "internal"))]
     pub(crate) fn new(expects_zooid: bool) -> DenialWait {
         DenialWait {
             has_seen_zooid: false.into(),

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zooid_proto::internal::POLICY_MAGIC;
 use zooid_proto::jute::List;
 use zooid_proto::records::Acl;
+use zooid_proto::reserved::POLICY_MAGIC;
 use zooid_proto::{Jute, JuteError, Reader, Writer};
 
 use crate::keys::lookup;

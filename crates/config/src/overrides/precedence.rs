@@ -490,7 +490,7 @@ impl NameKind {
 /// That part is the DIGEST-MD5 hash, which has no salt. It does not cover an old password, which a user can keep as a second valid
 /// one during a rotation, so all lines count then.
 pub fn comparable_hash(lines: &str) -> &str {
-    if zooid_sasl::internal::has_old_password(lines) {
+    if zooid_sasl::has_old_password(lines) {
         return lines;
     }
     // Only a SCRAM line, `NAME:SCRAM-SHA-256$ITERATIONS:SALT$KEY:KEY`, has a `$` in its hash.

@@ -1,5 +1,4 @@
 //! Computes the next configuration of a running server: after a reload, or under another policy.
 
 pub(crate) mod active_values;
-#[cfg(feature = "internal")]
 pub(crate) mod member_config;

@@ -182,7 +182,7 @@ impl Config {
     }
 
     /// Parses the settings that have no field here, from fields that a program may have changed.
-    pub(crate) fn parse_extensions(&self) -> Extensions {
+    pub fn parse_extensions(&self) -> Extensions {
         let mut all = Extensions::read(&mut Values::of_properties(|name| self.property(name)));
         let entries = crate::properties::parse_text(&self.initial_text).unwrap_or_default();
         let entry = |key: Key| entries.iter().rfind(|entry| entry.key == key.spec().name);

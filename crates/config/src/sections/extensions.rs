@@ -19,11 +19,11 @@ pub struct Extensions {
     /// The names of the configured administrators, by the hash of their secret.
     pub administrators: BTreeMap<String, String>,
     /// Whether `db.autocreate` is `all-voters` or unset. Java reads that value as `false`, which is stricter.
-    pub(crate) autocreates_with_all_voters: bool,
+    pub autocreates_with_all_voters: bool,
     /// The server's availability zone, if one is configured.
     pub availability_zone: Option<String>,
     /// Whether this member, while it leads, offers conditional commit to its followers.
-    pub(crate) conditional_commit: bool,
+    pub conditional_commit: bool,
     /// Whether the log bypasses the page cache where that is possible.
     pub direct_log_writes: bool,
     /// Whether a member detects failures quickly and keeps its clients across elections.
@@ -31,11 +31,11 @@ pub struct Extensions {
     /// The silence after which a member with fast failover suspects another, ms.
     pub failure_timeout_ms: u64,
     /// Whether new sessions get passwords that only the members can derive, if that is configured.
-    pub(crate) secret_passwords: Option<bool>,
+    pub secret_passwords: Option<bool>,
     /// The zxid counter at which this member, as the leader, ends its epoch.
-    pub(crate) last_counter: u32,
+    pub last_counter: u32,
     /// A leader hands over to a member with a higher one.
-    pub(crate) leader_priority: u32,
+    pub leader_priority: u32,
     /// Whether a member confirms every read with a quorum.
     pub linearizable_reads: bool,
     /// The memory for the tree, if it is configured. 0 means no limit.

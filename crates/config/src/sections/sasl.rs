@@ -100,14 +100,15 @@ impl SaslConfig {
         self.logins_with(self.read_password_file()?.as_deref(), properties, seed)
     }
 
-    pub(crate) fn read_password_file(&self) -> Result<Option<Vec<u8>>, SaslCredentialsError> {
+    /// Returns the content of the password file, if one is configured.
+    pub fn read_password_file(&self) -> Result<Option<Vec<u8>>, SaslCredentialsError> {
         let key = released::Key::SaslPasswordFile;
         let read = |file| os::read(file).map_err(|error| failed(key, file, error.to_string()));
         self.password_file.as_deref().map(read).transpose()
     }
 
     /// Like [`SaslConfig::logins`], with this content of the password file.
-    pub(crate) fn logins_with(
+    pub fn logins_with(
         &self,
         passwords: Option<&[u8]>,
         properties: &BTreeMap<String, String>,

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use zooid_config::internal::{autocreates_with_all_voters, parse_extensions};
 use zooid_config::{Config, ConfigError, ConfigSources, SystemProperty};
 
 /// `UPDATE_DOCS=1 cargo test -p zooid-config --test it manual::` writes the page.
@@ -71,14 +70,14 @@ fn load(base: &str, setting: &str) -> Result<Config, ConfigError> {
 /// Returns the effective values, without the fields that only record what was written.
 fn effective_values(mut config: Config) -> impl PartialEq {
     let derived = (
-        parse_extensions(&config).fast_failover,
-        parse_extensions(&config).failure_timeout_ms,
-        parse_extensions(&config).linearizable_reads,
+        config.parse_extensions().fast_failover,
+        config.parse_extensions().failure_timeout_ms,
+        config.parse_extensions().linearizable_reads,
         config.metrics_https(),
-        autocreates_with_all_voters(&config),
+        config.parse_extensions().autocreates_with_all_voters,
     );
     // The field has Java's reading of `all-voters`.
-    config.db_autocreate |= autocreates_with_all_voters(&config);
+    config.db_autocreate |= config.parse_extensions().autocreates_with_all_voters;
     config.initial_text.clear();
     config.properties.clear();
     config.sasl.properties = Default::default();

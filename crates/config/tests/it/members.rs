@@ -1,6 +1,5 @@
 //! Tests the settings of an ensemble member.
 
-use zooid_config::internal::parse_extensions;
 use zooid_config::*;
 
 /// Loads the configuration of one of three members, with these extra lines.
@@ -51,12 +50,12 @@ fn failover_switches() {
     ] {
         let config = loaded(lines).expect(lines).config;
         assert_eq!(
-            parse_extensions(&config).fast_failover,
+            config.parse_extensions().fast_failover,
             fast_failover,
             "{lines}"
         );
         assert_eq!(
-            parse_extensions(&config).linearizable_reads,
+            config.parse_extensions().linearizable_reads,
             linearizable_reads,
             "{lines}"
         );
@@ -64,7 +63,11 @@ fn failover_switches() {
     }
     for (lines, ms) in [("", 500), ("failureTimeoutMs=2500", 2500)] {
         assert_eq!(
-            parse_extensions(&loaded(lines).expect(lines).config).failure_timeout_ms,
+            loaded(lines)
+                .expect(lines)
+                .config
+                .parse_extensions()
+                .failure_timeout_ms,
             ms
         );
     }

@@ -1,9 +1,9 @@
 //! The stored format of the policy, and the values that it accepts.
 
-use zooid_config::internal::{
-    PasswordMode, Policy, PolicyEntry, SECRET_PASSWORDS_KEY, SubtreeAcl, is_replicated,
+use zooid_config::{
+    ActiveValues, ConfigSources, PasswordMode, Policy, PolicyEntry, SECRET_PASSWORDS_KEY,
+    SubtreeAcl, is_replicated,
 };
-use zooid_config::{ActiveValues, ConfigSources};
 use zooid_proto::records::Acl;
 
 /// It has replaced `api.access=all`, and removed the user `bob`.

@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use zooid_config::internal::{MemberSources, Policy};
-use zooid_config::{ActiveValues, ConfigSources};
+use zooid_config::{ActiveValues, ConfigSources, MemberSources, Policy};
 
 use crate::precedence_host::{Host, Values, adopt, command, new_policy, text_of};
 

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tempfile::TempDir;
-use zooid_config::internal::{
-    ChangeSet, Changes, EDITS_FILE, LAST_READ_FILE, MemberConfig, MemberSources, Policy, USERS_FILE,
+use zooid_config::{
+    ActiveValues, ChangeSet, Changes, ConfigSources, EDITS_FILE, LAST_READ_FILE, MemberConfig,
+    MemberSources, OVERRIDES_FILE, Policy, USERS_FILE,
 };
-use zooid_config::{ActiveValues, ConfigSources, OVERRIDES_FILE};
 
 pub(crate) const NAMES: [&str; 4] = ["maxClientCnxns", "maxCnxns", "ann", "bob"];
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zooid_config::internal::{MemberSources, Policy};
+use zooid_config::{MemberSources, Policy};
 use zooid_proto::random::mix;
 
 use crate::precedence_host::{Host, NAMES, Values, adopt, command, is_user, new_policy, text_of};

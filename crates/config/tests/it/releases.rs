@@ -1,6 +1,5 @@
 //! Settings of Apache ZooKeeper releases after 3.9.5, known and unknown.
 
-use zooid_config::internal::parse_extensions;
 use zooid_config::{
     Config, ConfigSources, LoadedConfig, SystemProperty, default_differences,
     is_unknown_security_key,
@@ -147,7 +146,9 @@ fn the_purge_interval_takes_a_unit() {
     let seconds = |text| {
         let loaded = Config::load(sources(&format!("autopurge.purgeInterval = {text} "))).ok()?;
         Some(
-            parse_extensions(&loaded.config)
+            loaded
+                .config
+                .parse_extensions()
                 .purge_interval
                 .map(|time| time.as_secs()),
         )

@@ -3,7 +3,6 @@
 
 use std::path::PathBuf;
 
-use zooid_config::internal::parse_extensions;
 use zooid_config::*;
 use zooid_proto::words::FOUR_LETTER_WORDS;
 
@@ -253,11 +252,11 @@ fn section_2_numbers_in_the_property_form_are_lenient() {
     }
     assert_eq!(config("snapCount=50").snapshot.snap_count, 50);
     assert_eq!(warning_text("snapCount=50"), "");
-    assert!(parse_extensions(&config("snapCount=100000")).has_snap_count);
+    assert!(config("snapCount=100000").parse_extensions().has_snap_count);
     let mut unset = config("snapSizeLimitInKb=100");
-    assert!(!parse_extensions(&unset).has_snap_count);
+    assert!(!unset.parse_extensions().has_snap_count);
     unset.snapshot.snap_count = 50;
-    assert!(parse_extensions(&unset).has_snap_count);
+    assert!(unset.parse_extensions().has_snap_count);
     // FilePadding reads decimal only.
     assert_eq!(
         config("preAllocSize=0x10").log.pre_alloc_bytes,
@@ -819,7 +818,7 @@ fn section_13_6_keys_without_effect_say_why_once() {
 #[test]
 fn an_invalid_snap_count_keeps_the_adaptive_snapshots() {
     for lines in ["snapCount=10k", "snapCount=", "snapCount=99999999999"] {
-        assert!(!parse_extensions(&config(lines)).has_snap_count, "{lines}");
+        assert!(!config(lines).parse_extensions().has_snap_count, "{lines}");
     }
 }
 

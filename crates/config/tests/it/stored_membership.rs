@@ -1,8 +1,9 @@
 //! The choice between the configured membership and the stored ones.
 
-use zooid_config::internal::MembershipChoice::{Configured, Edited, Stored};
-use zooid_config::internal::{StoredVersions, choose_membership};
-use zooid_config::{Config, ConfigSources, LoadedConfig, Membership};
+use zooid_config::MembershipChoice::{Configured, Edited, Stored};
+use zooid_config::{
+    Config, ConfigSources, LoadedConfig, Membership, StoredVersions, choose_membership,
+};
 
 fn members(ids: &[i64], client_port: u16, version: i64) -> Membership {
     let line = |id| format!("server.{id}=zk{id}:2888:3888:participant;{client_port}\n");

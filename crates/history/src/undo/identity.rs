@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use tokio::task::spawn_blocking;
 use zooid_backup::PointInTime;
 use zooid_client::{Client, ErrorCode, Stat};
-use zooid_node::internal::{Depth, Selection};
+use zooid_node::{Depth, Selection};
 use zooid_proto::records::StatPersisted;
 use zooid_proto::txn::LogEntry;
 use zooid_subtree::path::ancestors;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use zooid_backup::PointInTime;
 use zooid_client::{Client, CreateMode, Data, Error, ErrorCode, Op, OpResult, Stat};
-use zooid_proto::internal::is_guarded;
 use zooid_proto::path::CONFIG;
 use zooid_proto::reserved;
+use zooid_proto::reserved::is_guarded;
 use zooid_subtree::path::{ancestors, is_within};
 use zooid_subtree::sequence::{CounterFailure, Counters};
 use zooid_tree::EphemeralType;
@@ -104,7 +104,8 @@ impl UndoPlan {
         UndoPlan::from_records(zxid, undo_records(&storage, zxid, NodeFilter::of(filter))?)
     }
 
-    pub(crate) fn from_records(zxid: i64, records: Vec<Record>) -> anyhow::Result<UndoPlan> {
+    /// Plans to revert a transaction from the records of [`Query::Undo`].
+    pub fn from_records(zxid: i64, records: Vec<Record>) -> anyhow::Result<UndoPlan> {
         let (mut changes, mut series) = (Vec::new(), None);
         for record in records {
             match record {
@@ -218,7 +219,8 @@ impl UndoPlan {
         identity::identify(client, sources, self.zxid, &self.changes).await
     }
 
-    pub(crate) async fn identify_by_nodes(&self, client: &Client) -> anyhow::Result<EnsembleMatch> {
+    /// Compares the nodes of a plan with those of a running ensemble, without reading the history again.
+    pub async fn identify_by_nodes(&self, client: &Client) -> anyhow::Result<EnsembleMatch> {
         identity::identify_by_nodes(client, self.zxid, &self.changes).await
     }
 

@@ -103,6 +103,11 @@ impl Credential {
             id: Some(format!("{ADMINISTRATOR_PREFIX}{}", self.name).into()),
         }
     }
+
+    /// Whether a credential is that of the data directory's owner. Its temporary ones have the same name.
+    pub fn is_local_token(&self) -> bool {
+        self.name == LOCAL && !self.is_stored
+    }
 }
 
 /// The credentials that a server has in addition to those in its tree.
@@ -122,12 +127,12 @@ impl Administrators {
     }
 
     /// Replaces the token of [`LOCAL`].
-    pub(crate) fn set_local_token(&self, token: Option<Arc<dyn LocalToken>>) {
+    pub fn set_local_token(&self, token: Option<Arc<dyn LocalToken>>) {
         *self.local_token.get_or_init(RwLock::default).write() = token;
     }
 
     /// Returns the token of [`LOCAL`], if one is published.
-    pub(crate) fn local_token(&self) -> Option<Arc<dyn LocalToken>> {
+    pub fn local_token(&self) -> Option<Arc<dyn LocalToken>> {
         self.local_token.get()?.read().clone()
     }
 

@@ -117,7 +117,8 @@ _ => None,
             .count()
     }
 
-    pub(crate) fn blocked_subjects(&self, now: ClockReading) -> Vec<String> {
+    /// The addresses and users that a rule blocks now.
+    pub fn blocked_subjects(&self, now: ClockReading) -> Vec<String> {
         let rules = self.rules.read();
         let active = rules
             .iter()

@@ -10,12 +10,10 @@
 use crate::access::acl::policy_acl;
 use crate::access::auth::SUPER;
 use crate::access::limit_rules::Rule;
-use zooid_config::internal::Policy;
+use zooid_config::Policy;
 use zooid_proto::client::{CreateRequest, DeleteRequest, MultiOp, MultiRequest};
-use zooid_proto::internal::POLICY;
 use zooid_proto::records::{Acl, Id};
-use zooid_proto::reserved::INITIAL_POLICY;
-use zooid_tree::internal::stored_data;
+use zooid_proto::reserved::{INITIAL_POLICY, POLICY};
 use zooid_tree::{NodeRef, Tree};
 
 /// The only identity that may write the policy. No login grants it.
@@ -36,7 +34,9 @@ pub fn read_policy(tree: &Tree) -> Result<Policy, String> {
     // No client can set the policy's ACL, so a child with any other ACL is ignored.
     match Vec::from_iter(children.filter(|it| tree.acl(it.acl()) == policy_acl()))[..] {
         // Zooid replaces the node and never sets its data, so a modified one is invalid.
-        [node] if node.stat().mzxid == node.stat().czxid => Policy::decode(stored_data(&node)),
+        [node] if node.stat().mzxid == node.stat().czxid => {
+            Policy::decode(node.stored_data().unwrap_or_default())
+        }
         // Under another leader, any client can create the parent, but not with this ACL. Then there has never been a policy.
         [] if tree.acl(parent.acl()) != Rule::acl() => Ok(Policy::default()),
         // The child was modified, is missing below a parent that Zooid has created, or is not the only one.

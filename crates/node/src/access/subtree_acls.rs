@@ -29,7 +29,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use zooid_config::internal::SubtreeAcl;
+use zooid_config::SubtreeAcl;
 use zooid_proto::records::{Acl, Id, perms};
 use zooid_tree::visit::is_below;
 

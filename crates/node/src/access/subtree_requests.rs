@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use zooid_tree::Tree;
-use zooid_tree::internal::{quota_paths, quota_version};
 
 /// The quotas that are tracked besides the rules, because clients choose their number.
 const MAX_QUOTA_PATHS: usize = 1000;
@@ -38,7 +37,7 @@ impl SubtreeRequests {
     /// Follows the changes of the rules and quotas within one tree.
     #[inline]
     pub(crate) fn refresh(&self, tree: &Tree, acls: &SharedSubtreeAcls) {
-        if self.version.load(Relaxed) != quota_version(tree) + acls.generation() {
+        if self.version.load(Relaxed) != tree.quota_version() + acls.generation() {
             self.load(tree, acls);
         }
     }
@@ -46,10 +45,10 @@ impl SubtreeRequests {
     /// Determines the paths again. A path that stays keeps its counts.
     #[cold]
     pub(crate) fn load(&self, tree: &Tree, acls: &SharedSubtreeAcls) {
-        (self.version).store(quota_version(tree) + acls.generation(), Relaxed);
+        (self.version).store(tree.quota_version() + acls.generation(), Relaxed);
         let acls = acls.get();
         let rules = acls.iter().flat_map(|it| it.rules()).map(|it| &*it.path);
-        let quotas = quota_paths(tree).take(MAX_QUOTA_PATHS);
+        let quotas = tree.quota_paths().take(MAX_QUOTA_PATHS);
         let paths = rules.chain(quotas.filter(|path| path.len() <= MAX_PATH_BYTES));
         let mut counts = self.counts.lock();
         let kept = |path: &str| {

@@ -37,7 +37,7 @@ impl ClientUsage {
     }
 
     /// Creates an account with no usage, whose limits follow those of the server.
-    pub(crate) fn of_server(shared: &ServerState) -> ClientUsage {
+    pub fn of_server(shared: &ServerState) -> ClientUsage {
         ClientUsage::with_limits(shared.client_limits.clone())
     }
 

@@ -374,7 +374,7 @@ impl ConnHandle {
     }
 
     /// Says why the connection is about to be closed. Returns `false` if it already has a cause.
-    pub(crate) fn set_close_cause(&self, cause: CloseCause) -> bool {
+    pub fn set_close_cause(&self, cause: CloseCause) -> bool {
         self.close_cause.set(cause).is_ok()
     }
 
@@ -617,6 +617,16 @@ impl ConnHandle {
         self.release(taken.mailbox.frames.len());
         output.burst_bytes = taken.shared_bytes;
         Some((taken.mailbox, taken.shared))
+    }
+
+    /// Identifies the hash with which a client has logged in through SASL, or is 0.
+    pub fn password_id(&self) -> u64 {
+        self.password_id.load(Ordering::Relaxed)
+    }
+
+    /// The number of watch events that wait in the mailbox.
+    pub fn pending_events(&self) -> u64 {
+        self.peek(|mailbox| mailbox.events)
     }
 }
 

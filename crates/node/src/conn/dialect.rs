@@ -4,17 +4,15 @@
 use super::{Conn, FrameResult, ReceiveContext};
 use crate::access::subtree_acls::encode_rule_list;
 use crate::clients::keeper::{self, Dialect};
-use crate::protocol::keeper_multi;
-use crate::protocol::reply;
+use crate::protocol::{keeper_multi, reply};
 use crate::read::ReadContext;
 use crate::time::ClockReading;
 use std::sync::atomic::Ordering;
 use zooid_proto::client::{GetDataRequest, GetDataResponse, RequestHeader};
-use zooid_proto::internal::rule_list::RULE_LIST;
 use zooid_proto::keeper::op;
-use zooid_proto::paging;
 use zooid_proto::records::Stat;
-use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
+use zooid_proto::rule_list::RULE_LIST;
+use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer, paging};
 
 /// The outcome of [`Conn::answer_extension`].
 pub(super) enum ExtensionReply {
@@ -27,7 +25,7 @@ pub(super) enum ExtensionReply {
 
 impl Conn {
     /// Accepts the extensions from a client that does not read the feature flags.
-    pub(crate) fn enable_extensions(&mut self) {
+    pub fn enable_extensions(&mut self) {
         self.dialect = Dialect::Extended;
     }
 

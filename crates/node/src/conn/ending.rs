@@ -16,7 +16,7 @@ impl Conn {
     }
 
     /// Reports that the connection has ended. `closing` is `None` if the client has ended it.
-    pub(crate) fn report_end(&self, closing: Option<&CloseReason>, now: ClockReading) {
+    pub fn report_end(&self, closing: Option<&CloseReason>, now: ClockReading) {
         let session = match &self.state {
             State::Open(session) | State::Leaving(Some(session)) => Some(session),
             State::Handshake | State::Opening | State::Leaving(None) => None,

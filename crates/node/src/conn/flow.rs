@@ -93,7 +93,7 @@ impl ConnFlow {
     /// Like [`Conn::handle_input`], within the memory that the connection may use. `out` must be empty, and
     /// all of it must be sent.
     #[inline]
-    pub(crate) fn handle_input(
+    pub fn handle_input(
         &mut self,
         input: &[u8],
         now: ClockReading,

@@ -401,7 +401,7 @@ impl Conn {
 
     /// Handles as many frames of `input` as it can, and what the core has put into the mailbox.
     /// Replies and events are appended to `out`, writes to `submit`.
-    pub(crate) fn handle_input(
+    pub fn handle_input(
         &mut self,
         input: &[u8],
         now: ClockReading,

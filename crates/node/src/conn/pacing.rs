@@ -261,9 +261,7 @@ impl Conn {
     #[cold]
     fn predict_fan_out(&mut self, op: OpCode, body: &[u8]) {
         let path = super::first_path(op, body);
-        let watchers = path.map_or(0, |it| {
-            zooid_tree::internal::max_watchers(&self.shared.watches.lock(), &it)
-        });
+        let watchers = path.map_or(0, |it| self.shared.watches.lock().max_watchers(&it));
         self.pacing.fan_out_per_write = self
             .pacing
             .fan_out_per_write

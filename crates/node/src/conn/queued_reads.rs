@@ -9,9 +9,8 @@ use super::{Conn, ReceiveContext};
 use crate::clients::account::GUARANTEED_UNSENT_BYTES;
 use crate::clients::keeper;
 use zooid_proto::client::RequestHeader;
-use zooid_proto::internal::rule_list::RULE_LIST;
+use zooid_proto::rule_list::RULE_LIST;
 use zooid_proto::{Jute, OpClass, OpCode, Reader};
-use zooid_tree::internal::listing_bytes;
 
 /// The maximum number of queued reads per connection.
 const MAX_QUEUED_READS: usize = 15;
@@ -98,7 +97,7 @@ impl Conn {
             None => 0,
             Some(node) if code == OpCode::GetData.code() => node.data_len(),
             Some(node) if node.child_count() > MAX_LISTED_CHILDREN => return false,
-            Some(node) => listing_bytes(&node),
+            Some(node) => node.listing_bytes(),
         };
         // A write adds no more to a node's data or child names than its own size.
         stored_bytes as u64 + self.in_flight_bytes <= MAX_EXPECTED_REPLY_BYTES as u64

@@ -2,7 +2,9 @@
 
 use super::queued_reads::is_queueable;
 use super::{Conn, WriteRequest};
+use crate::ServerState;
 use crate::Settings;
+use crate::clients::admission::Admission;
 use crate::clients::admission::{Permit, RequestSize};
 use crate::clients::handle::{ConnHandle, NO_OPERATION, SESSION_OPENED};
 use crate::clients::sessions::Session;
@@ -101,6 +103,25 @@ impl Submission {
 
     pub(crate) fn lease_renewal(link: Arc<ConnHandle>, session: Arc<Session>) -> Submission {
         Submission(SubmissionKind::RenewLease { link, session })
+    }
+
+    /// An operator's request, on the new connection `conn`, to close a global session.
+    pub fn close_session(conn: &mut Conn, session: Arc<Session>, now: ClockReading) -> Self {
+        conn.end_other_session(session, now)
+    }
+
+    /// A new session, for a simulation without connections.
+    pub fn open(shared: &Arc<ServerState>, link: Arc<ConnHandle>, times: (i32, i64)) -> Self {
+        let (permit, _) =
+            Admission::new(shared.clone()).acquire(RequestSize::HANDSHAKE, Cost::ZERO);
+        Submission::handshake(link, None, times, shared.settings(), permit)
+    }
+
+    /// A write, for a simulation without connections.
+    pub fn write(shared: &Arc<ServerState>, request: WriteRequest) -> Self {
+        let size = RequestSize::of_request(shared.settings(), &request.body);
+        let (permit, _) = Admission::new(shared.clone()).acquire(size, Cost::ZERO);
+        Submission::new(RequestKind::of(request.op), Box::new(request), permit)
     }
 }
 

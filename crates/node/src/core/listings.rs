@@ -3,7 +3,7 @@
 use crate::time::ClockReading;
 use parking_lot::RwLock;
 use zooid_tree::{LargeListing, Tree};
-use zooid_zab::internal::LogLimiter;
+use zooid_zab::LogLimiter;
 
 /// How often the tree is checked, ms.
 const CHECK_INTERVAL_MS: i64 = 1000;

@@ -93,7 +93,7 @@ impl ServerCore {
     }
 
     /// Accepts a request from a connection.
-    pub(crate) fn accept(&mut self, submission: Submission, now: ClockReading) {
+    pub fn accept(&mut self, submission: Submission, now: ClockReading) {
         match submission.0 {
             SubmissionKind::RenewLease { session, .. } => self.request_renewal(session, now),
             SubmissionKind::Request(request) => self.submit_with(request, None, now),

@@ -4,7 +4,7 @@ use super::pipeline::Pipeline;
 use super::proposer::Proposer;
 use crate::time::ClockReading;
 use zooid_proto::{OpCode, Writer};
-use zooid_tree::internal::{ReapCursor, ReapStep};
+use zooid_tree::{ReapCursor, ReapStep};
 
 /// The shortest time between an election and a sweep, ms. The writes that other members have held
 /// arrive in it.

@@ -60,7 +60,7 @@ impl ServerCore {
     }
 
     /// Carries the current credentials, revocations and limit rules into the state that a restore installs.
-    pub(crate) fn keep_guarded_nodes(
+    pub fn keep_guarded_nodes(
         &self,
         state: &mut crate::persistence::transfer::IncomingSnapshot<'_>,
     ) {

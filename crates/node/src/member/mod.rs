@@ -23,8 +23,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::OpCode;
-use zooid_zab::internal::set_first_write;
-use zooid_zab::internal::{abandon_install, record_disk_progress, record_output};
 use zooid_zab::{
     ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerOutput, Proposal, RecoveredPeerState, Role,
     Sid, TransferError,
@@ -109,7 +107,7 @@ impl Member {
     ) -> Member {
         // The first synchronisation may precede the first tick.
         let nodes = shared.tree.read().len() as u64;
-        set_first_write(&mut peer, first_write(&shared.tree.read()));
+        peer.set_first_write(first_write(&shared.tree.read()));
         peer.handle(Input::StateSize { nodes }, now.mono_ms as u64);
         let mut core = ServerCore::new(shared.clone(), now);
         // A new core serves as a standalone server. A member must not serve before it has a leader.
@@ -148,7 +146,8 @@ impl Member {
     }
 
     /// Whether a write waits for its commit, here or at the leader.
-    pub(crate) fn has_writes_in_flight(&self) -> bool {
+    #[inline]
+    pub fn has_writes_in_flight(&self) -> bool {
         self.in_flight() > 0 || self.core.has_forwarded_requests()
     }
 
@@ -165,7 +164,7 @@ impl Member {
     }
 
     /// Accepts a request from a connection.
-    pub(crate) fn accept(&mut self, submission: Submission, now: ClockReading) {
+    pub fn accept(&mut self, submission: Submission, now: ClockReading) {
         match submission.0 {
             SubmissionKind::RenewLease { link, session } => {
                 self.fence_if_moved(&link, session.id);
@@ -209,7 +208,8 @@ impl Member {
                 self.discard_history();
             }
             self.rebuilding = None;
-            set_first_write(&mut self.peer, first_write(&self.shared.tree.read()));
+            self.peer
+                .set_first_write(first_write(&self.shared.tree.read()));
             // The new tree may hold an outdated configuration. The held transactions are queued
             // before the peer sees this input, so later commits cannot overtake them.
             self.write_config(now);
@@ -271,35 +271,35 @@ impl Member {
     }
 
     /// See [`Peer::record_output`].
-    pub(crate) fn record_output(
+    pub fn record_output(
         &mut self,
         conn: ConnId,
         sent: u64,
         unsent: Option<u64>,
         now: ClockReading,
     ) {
-        record_output(&mut self.peer, conn, sent, unsent, now.mono_ms as u64);
+        self.peer
+            .record_output(conn, sent, unsent, now.mono_ms as u64);
     }
 
     /// See [`Peer::record_disk_progress`].
-    pub(crate) fn record_disk_progress(&mut self, now: ClockReading) {
-        record_disk_progress(&mut self.peer, now.mono_ms as u64);
+    pub fn record_disk_progress(&mut self, now: ClockReading) {
+        self.peer.record_disk_progress(now.mono_ms as u64);
     }
 
     /// Starts a `sync` that belongs to no session.
-    pub(crate) fn request_barrier(&mut self, id: u64) {
-        zooid_zab::internal::request_barrier(&mut self.peer, id);
+    pub fn request_barrier(&mut self, id: u64) {
+        self.peer.request_barrier(id);
     }
 
     /// Whether the tree has every transaction that was committed before that barrier, once all output is polled.
-    pub(crate) fn has_passed_barrier(&self, id: u64) -> bool {
-        zooid_zab::internal::completed_barrier(&self.peer) == Some(id)
-            && !self.failover.has_unconfirmed()
+    pub fn has_passed_barrier(&self, id: u64) -> bool {
+        self.peer.completed_barrier() == Some(id) && !self.failover.has_unconfirmed()
     }
 
     /// Reports that the snapshot in transfer is not being stored. The driver must complete its
     /// [`DiskOp::InstallSnapshot`] without executing it: see [`Peer::abandon_install`].
-    pub(crate) fn discard_snapshot(&mut self) {
+    pub fn discard_snapshot(&mut self) {
         self.is_snapshot_discarded = true;
     }
 
@@ -426,10 +426,7 @@ impl Member {
                 && !self.core.has_peer_output()
                 && !self.report_digest_change()
                 && !self.core.exchange_headroom(&mut self.peer)
-                && !zooid_zab::internal::set_policy_version(
-                    &mut self.peer,
-                    self.shared.policy.version(),
-                )
+                && !self.peer.set_policy_version(self.shared.policy.version())
                 && !self.end_drain(now)
             {
                 self.report_subtree_acls();
@@ -596,7 +593,7 @@ impl Member {
             self.measure.logged(shared, role, token, proposal, now);
         }
         if matches!(op, DiskOp::InstallSnapshot { .. }) && self.is_snapshot_discarded {
-            abandon_install(&mut self.peer, token);
+            self.peer.abandon_install(token);
             return DiskJob {
                 token,
                 op,

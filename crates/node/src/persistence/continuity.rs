@@ -3,7 +3,6 @@
 //! Zxids are consecutive only within an epoch, so the log alone does not show such a gap.
 
 use std::collections::BTreeSet;
-use zooid_proto::internal::{begin_detour, predecessor};
 use zooid_proto::path::{CONFIG, parent};
 use zooid_proto::timeline::Timeline;
 use zooid_proto::txn::Txn;
@@ -84,14 +83,14 @@ impl Continuity {
             }
         }
         if self.standalone_after == Some(zxid - 1) {
-            begin_detour(&mut self.timeline, zxid, txn);
+            self.timeline.begin_detour(zxid, txn);
             if let Some(start) = &mut self.unconfirmed {
-                begin_detour(&mut start.fallback, zxid, txn);
+                start.fallback.begin_detour(zxid, txn);
             }
         }
         // Java logs some entries twice.
         if zxid > previous && counter(zxid) == 1 {
-            let is_recorded = predecessor(&self.timeline, zxid, txn) == Some(previous)
+            let is_recorded = self.timeline.predecessor(zxid, txn) == Some(previous)
                 || (self.served_epoch, self.committed) == (epoch(zxid), previous);
             if is_boundary && !is_recorded {
                 let start = self.unconfirmed.get_or_insert_with(|| UnconfirmedStart {

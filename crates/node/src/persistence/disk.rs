@@ -24,7 +24,6 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use zooid_proto::internal::begin_detour;
 use zooid_proto::provenance::Provenance;
 use zooid_proto::zxid;
 use zooid_store::error::IoContext;
@@ -35,8 +34,7 @@ use zooid_store::snapshot::Compression;
 use zooid_store::truncate::{TruncationPlan, remove_all};
 use zooid_store::{DataDirs, FileSystem, StoreError, epochs};
 use zooid_tree::{Tree, TreeOptions};
-use zooid_zab::mutations::RepairSafeguard;
-use zooid_zab::mutations::{PeerSafeguard, without};
+use zooid_zab::mutations::{PeerSafeguard, RepairSafeguard, without};
 use zooid_zab::{DiskOp, DiskOpId};
 
 /// The number of snapshot nodes copied under one read lock of the tree.
@@ -162,7 +160,7 @@ impl Disk {
     }
 
     /// Sets what makes room for large writes. Without it, each is tried once.
-    pub(crate) fn set_space_provider(&mut self, space: Arc<dyn SpaceProvider>) {
+    pub fn set_space_provider(&mut self, space: Arc<dyn SpaceProvider>) {
         self.space = Some(space);
     }
 
@@ -349,7 +347,9 @@ impl Disk {
             .timeline
             .observe(previous, append.zxid, &append.payload);
         if provenance.standalone_after.is_some() {
-            begin_detour(&mut provenance.timeline, append.zxid, &append.payload);
+            provenance
+                .timeline
+                .begin_detour(append.zxid, &append.payload);
         }
         self.shared.provenance.publish(provenance, false);
     }
@@ -702,4 +702,13 @@ pub fn load_epochs(
     let epochs = resolve_epochs(files, dirs, last_zxid)?;
     epochs::persist(files, &dirs.snap_dir(), epochs)?;
     Ok(epochs)
+}
+
+/// The job of a server that holds no clients meanwhile.
+pub fn disk_job(token: DiskOpId, op: DiskOp) -> DiskJob {
+    DiskJob {
+        token,
+        op,
+        keeps_tree: false,
+    }
 }

@@ -7,7 +7,8 @@
 use crate::persistence::provenance::ProvenanceSlot;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, OnceLock};
 use zooid_proto::provenance::{Position, Provenance};
 use zooid_store::epochs::{self, Epochs};
@@ -17,7 +18,6 @@ use zooid_store::recover::{LogExtent, RecoveryBase, RecoveryResult};
 use zooid_store::truncate::TruncationResult;
 use zooid_store::{DataDirs, FileSystem, StoreError};
 use zooid_zab::PeerOptions;
-use zooid_zab::internal::set_awaits_all_voters;
 use zooid_zab::mutations::RepairSafeguard;
 
 /// The number of snapshots that the record lists.
@@ -51,7 +51,7 @@ impl StorageState {
     /// Passes what startup has found to a member's peer.
     pub fn configure(&self, options: &mut PeerOptions) {
         if self.awaits_all_voters() {
-            set_awaits_all_voters(options, true);
+            options.awaits_all_voters = true;
         }
         if let Some(recorder) = self.recorder.get() {
             let record = &recorder.written.lock().record;
@@ -66,11 +66,13 @@ impl StorageState {
         self.inventory.lock().stats
     }
 
-    pub(crate) fn awaits_all_voters(&self) -> bool {
+    /// Whether [`StorageState::await_all_voters`] was called.
+    pub fn awaits_all_voters(&self) -> bool {
         self.awaits_all_voters.load(SeqCst)
     }
 
-    pub(crate) fn await_all_voters(&self) {
+    /// Keeps an empty member from founding an ensemble while a voter is absent. Call it before its peer is configured.
+    pub fn await_all_voters(&self) {
         self.awaits_all_voters.store(true, SeqCst);
     }
 }

@@ -30,3 +30,8 @@ pub(crate) fn first_write(tree: &Tree) -> Option<i64> {
     let changes = changes.filter(|&zxid| zxid > 0 && Some(zxid) != initial_zxid);
     changes.min().or(has_nodes.then_some(i64::MAX))
 }
+
+/// Whether the history of a tree has never changed a node.
+pub fn is_unused(tree: &zooid_tree::Tree) -> bool {
+    first_write(tree).is_none()
+}

@@ -2,7 +2,6 @@
 
 use zooid_proto::provenance::Provenance;
 use zooid_proto::quorum::LeaderPacket;
-use zooid_store::internal::with_provenance;
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 
@@ -22,7 +21,7 @@ pub fn encode_log(
 ) -> Result<(), StoreError> {
     let dirs = with_verified_boundaries(dirs.clone());
     let log = LogRangeReader::open(files, &dirs, after, upto)?;
-    let mut log = with_provenance(log, provenance);
+    let mut log = log.with_provenance(provenance);
     let mut part = Vec::new();
     let mut last = after;
     while let Some(LogRangeItem::Transaction { zxid, payload }) = log.next_found(files)? {

@@ -223,7 +223,7 @@ impl<'p> Recovery<'p> {
     }
 
     /// Lets the recovery leave out the nodes that `selection` does not have.
-    pub(crate) fn select(&mut self, selection: &Selection) {
+    pub fn select(&mut self, selection: &Selection) {
         self.selection = (!selection.is_all()).then(|| selection.clone());
     }
 
@@ -330,8 +330,8 @@ impl<'p> Recovery<'p> {
             let Some(node) = tree.get(path) else { continue };
             match selection.keeps(path, node.stat().ephemeral_owner != 0) {
                 Kept::Whole => continue,
-                Kept::WithoutData => zooid_tree::internal::forget_data(tree, path),
-                Kept::Nothing => zooid_tree::internal::forget(tree, path),
+                Kept::WithoutData => tree.forget_data(path),
+                Kept::Nothing => tree.forget(path),
             }
             (self.is_partial, self.digests) = (true, DigestChecker::default());
         }

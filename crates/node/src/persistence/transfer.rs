@@ -209,8 +209,8 @@ impl<'p> IncomingSnapshot<'p> {
     }
 
     /// See `Spool::discarded_bytes`. Such a state cannot be installed.
-    pub(crate) fn discarded_bytes(&self) -> Option<(u64, u64)> {
-        zooid_store::internal::discarded_bytes(self.spool.as_ref()?)
+    pub fn discarded_bytes(&self) -> Option<(u64, u64)> {
+        self.spool.as_ref()?.discarded_bytes()
     }
 
     /// The number of nodes received so far.

@@ -8,14 +8,12 @@ mod reply_memory;
 pub(crate) use reply_memory::ReplyMemory;
 
 use crate::Settings;
-use crate::access::acl;
-use crate::access::auth;
 use crate::access::subtree_acls::{CachedSubtreeAcls, RequestDenials, SubtreeCheck};
+use crate::access::{acl, auth};
 use crate::clients::account::ExceededLimit;
 use crate::clients::handle::ConnHandle;
 use crate::metrics::cost::Cost;
-use crate::protocol::multi;
-use crate::protocol::reply;
+use crate::protocol::{multi, reply};
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -321,7 +319,7 @@ impl ReadContext<'_> {
         let node = self.readable(&path)?;
         // No listing is larger than the tree.
         if self.tree.memory_bytes() > self.memory.available_bytes as u64 {
-            let bytes = zooid_tree::internal::listing_bytes(&node);
+            let bytes = node.listing_bytes();
             self.memory.claim(bytes)?;
             out.reserve(bytes + STAT_AND_LENGTH);
         }

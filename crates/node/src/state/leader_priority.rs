@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
 use zooid_zab::Peer;
-use zooid_zab::internal::{is_operators_choice, set_priority};
 
 /// The value of `leaderPriority`, and whether it applies.
 #[derive(Debug, Default)]
@@ -30,7 +29,7 @@ impl LeaderPriority {
     }
 
     pub(crate) fn exchange_with(&self, peer: &mut Peer) {
-        set_priority(peer, self.get());
-        self.is_suspended.store(is_operators_choice(peer), Relaxed);
+        peer.set_priority(self.get());
+        self.is_suspended.store(peer.is_operators_choice(), Relaxed);
     }
 }

@@ -1,6 +1,7 @@
 //! The state shared by the core and all connections of one server.
 
 pub(crate) mod access_change;
+mod passwords;
 pub(crate) mod policy;
 
 use crate::Settings;
@@ -9,6 +10,8 @@ use crate::access::audit::{self, AuditEntry, Auditor, Operation, Outcome};
 use crate::access::auth::sasl::SaslAcceptorFactory;
 use crate::access::limit_rules::LimitRules;
 use crate::access::subtree_acls::SharedSubtreeAcls;
+use crate::access::subtree_acls::SubtreeAcls;
+use crate::access::subtree_requests::RequestCounts;
 use crate::access::subtree_requests::SubtreeRequests;
 use crate::clients::account::ActiveLimits;
 use crate::clients::handle::{ConnHandle, ConnId, MAX_WAITING_BYTES_IN_ALL};
@@ -33,12 +36,12 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_proto::admin::AdminSecret;
-use zooid_proto::internal::is_guarded;
 use zooid_proto::records::Id;
+use zooid_proto::reserved::is_guarded;
 use zooid_proto::txn::Txn;
 use zooid_store::StoreError;
 use zooid_tree::{Tree, Watches};
-use zooid_zab::internal::LogLimiter;
+use zooid_zab::LogLimiter;
 
 /// The number of watched paths that a closed connection releases under one lock. Every transaction
 /// needs that lock.
@@ -58,7 +61,8 @@ pub struct ServerState {
     pub watches: Mutex<Watches>,
     /// Sessions.
     pub sessions: Sessions,
-    pub(crate) session_events: SessionEvents,
+    /// The queue of observations for the session history.
+    pub session_events: SessionEvents,
     /// Connections.
     pub links: RwLock<HashMap<ConnId, Arc<ConnHandle>, foldhash::fast::FixedState>>,
     /// Packets and latencies.
@@ -72,7 +76,7 @@ pub struct ServerState {
     /// The remaining budget for unsent replies and events, in bytes.
     pub waiting_room: Arc<AtomicI64>,
     /// The limits on each client's buffers, watches and identities.
-    pub(crate) client_limits: Arc<ActiveLimits>,
+    pub client_limits: Arc<ActiveLimits>,
     /// Transactions after which the tree's digest differed from the log's.
     pub digest_mismatches: AtomicU64,
     /// Digests for the `hash` command.
@@ -97,8 +101,10 @@ pub struct ServerState {
     pub rankings: Rankings,
     /// The rules of `zooid limit`.
     pub limits: LimitRules,
-    pub(crate) policy: Arc<policy::PolicyState>,
-    pub(crate) leader_priority: crate::state::leader_priority::LeaderPriority,
+    /// The replicated users, settings and subtree ACLs.
+    pub policy: Arc<policy::PolicyState>,
+    /// This member's `leaderPriority`.
+    pub leader_priority: crate::state::leader_priority::LeaderPriority,
     /// The rules of `zooid subtree-acl`, which `policy` maintains.
     pub(crate) subtree_acls: SharedSubtreeAcls,
     pub(crate) subtree_requests: SubtreeRequests,
@@ -411,6 +417,52 @@ impl ServerState {
     /// Whether the server is serving as a follower or an observer.
     pub fn is_learning(&self) -> bool {
         self.service() == ServingMode::Learner
+    }
+
+    /// How much the process can still allocate, according to the last measurement.
+    pub fn free_memory(&self) -> u64 {
+        let capacity = &self.capacity;
+        let largest_tree = capacity.measured_tree_bytes.load(Ordering::Relaxed);
+        largest_tree.saturating_sub(capacity.tree_bytes.load(Ordering::Relaxed))
+    }
+
+    /// The rules in force, or `None` if there are none.
+    pub fn subtree_acls(&self) -> Option<Arc<SubtreeAcls>> {
+        self.subtree_acls.get()
+    }
+
+    /// The paths that have usage metrics, each with this server's requests.
+    pub fn subtree_requests(&self) -> std::collections::BTreeMap<String, RequestCounts> {
+        self.subtree_requests.counts()
+    }
+
+    /// Whether this process has served in a quorum.
+    pub fn has_synchronised(&self) -> bool {
+        self.has_synchronised
+            .load(std::sync::atomic::Ordering::Acquire)
+    }
+
+    /// Limits the tree, the watches and one reply to what fits in the measured memory. The caller must hold no lock.
+    pub fn set_measured_memory(
+        &self,
+        tree_bytes: u64,
+        watch_bytes: u64,
+        reply_bytes: u64,
+        is_exhausted: bool,
+    ) {
+        let (capacity, limits) = (&self.capacity, &self.client_limits);
+        capacity
+            .measured_tree_bytes
+            .store(tree_bytes, Ordering::Relaxed);
+        limits.measured_watch_bytes.set(watch_bytes);
+        limits.measured_reply_bytes.set(reply_bytes);
+        limits
+            .is_memory_exhausted
+            .store(is_exhausted, Ordering::Relaxed);
+        crate::clients::account::watches::evict_watchers(
+            self,
+            capacity.tree_bytes.load(Ordering::Relaxed),
+        );
     }
 }
 

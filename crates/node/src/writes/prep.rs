@@ -7,10 +7,8 @@ mod keeper;
 mod leadership;
 
 use crate::Settings;
-use crate::access::acl;
-use crate::access::limit_rules;
 use crate::access::subtree_acls::SharedSubtreeAcls;
-use crate::access::write_fences;
+use crate::access::{acl, limit_rules, write_fences};
 use crate::persistence::append::LogAppend;
 use crate::protocol::keeper_multi::Form;
 use crate::protocol::multi::{self, MultiDecodeFailure};
@@ -24,13 +22,12 @@ use std::borrow::Cow;
 use zooid_proto::client::{
     CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, ReconfigRequest, create_mode,
 };
-use zooid_proto::internal::is_guarded;
 use zooid_proto::jute::{Buf, List, Str};
 use zooid_proto::leadership::TransferRequest;
 use zooid_proto::ops::{CzxidGuardedWrite, Request};
 use zooid_proto::path::{self, CONFIG, QUOTA};
 use zooid_proto::records::{Acl, Id, StatPersisted, perms};
-use zooid_proto::reserved::CLOSED;
+use zooid_proto::reserved::{CLOSED, is_guarded};
 use zooid_proto::txn::{
     CheckVersionTxn, CreateContainerTxn, CreateTtlTxn, CreateTxn, DeleteTxn, LogEntry, SetAclTxn,
     SetDataTxn, Txn, TxnDigest, TxnHeader,
@@ -817,11 +814,8 @@ impl<'w> PrepContext<'w> {
         let replaced = guarded::replaced_paths(&ops);
         let mut ops = ops.into_iter();
         while let Some(op) = ops.next() {
-            zooid_tree::internal::prefetch_multi(
-                self.tree,
-                txns.len(),
-                ops.as_slice().iter().map(path_of),
-            );
+            self.tree
+                .prefetch_multi(txns.len(), ops.as_slice().iter().map(path_of));
             if failed {
                 txns.push(Txn::Error {
                     err: ErrorCode::RuntimeInconsistency.code(),

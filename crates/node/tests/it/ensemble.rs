@@ -23,9 +23,7 @@ mod sweep;
 use zooid_node::Settings;
 use zooid_proto::client::CreateRequest;
 use zooid_proto::ops::Request;
-use zooid_sim::internal::{
-    ClientId, Hello, Kind, MemberIndex, NEW, Reply, ScriptedEnsemble as World,
-};
+use zooid_sim::{ClientId, Hello, Kind, MemberIndex, NEW, Reply, ScriptedEnsemble as World};
 
 /// The settings of most tests.
 fn settings() -> Settings {

@@ -4,8 +4,8 @@ use anyhow::Context as _;
 use zooid_client::Tls;
 use zooid_config::Config;
 use zooid_proto::address;
+use zooid_proto::address::is_loopback;
 use zooid_proto::filter::{Filter, FilterError};
-use zooid_proto::internal::is_loopback;
 use zooid_runtime::security::certificates;
 use zooid_tls::{ClientAuth, Context};
 

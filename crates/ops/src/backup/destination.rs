@@ -4,12 +4,9 @@
 //! log since an existing snapshot.
 
 use anyhow::bail;
-use zooid_backup::internal::{
-    CheckpointDetails, Contents, EpochHistory, KeyHistory, keys_of, read_checkpoint,
-    require_encryption, write_checkpoint,
-};
 use zooid_backup::{
-    Archive, Catalog, StoredCheckpoint, TOOL_WRITER, Timeline, TimelineCheckpoint, TimelineEntry,
+    Archive, Catalog, CheckpointDetails, Contents, EpochHistory, KeyHistory, StoredCheckpoint,
+    TOOL_WRITER, Timeline, TimelineCheckpoint, TimelineEntry, require_encryption,
 };
 
 use super::{CreatedBackup, now_ms};
@@ -37,12 +34,12 @@ impl<'a> Destination<'a> {
         started_ms: i64,
     ) -> anyhow::Result<(Destination<'a>, CreatedBackup)> {
         require_encryption(
-            keys_of(archive),
+            archive.keys(),
             own.map_or(&catalog.timelines, std::slice::from_ref),
         )?;
         let mut created = CreatedBackup::new(Timeline::begin(started_ms));
         let mut chosen = Destination::default();
-        chosen.keys.continue_with(keys_of(archive), 0);
+        chosen.keys.continue_with(archive.keys(), 0);
         let Some(line) = own else {
             created.notes.extend(catalog.timelines.iter().find_map(server_writing).map(|mark| {
                 format!("server {} writes another timeline here, so a restore now needs --timeline: use a separate location", mark.member)
@@ -51,9 +48,9 @@ impl<'a> Destination<'a> {
         };
         let CheckpointDetails {
             mut keys, contents, ..
-        } = read_checkpoint(archive, &line.timeline).await?.1;
+        } = archive.read_details(&line.timeline).await?.1;
         keys.check_snapshots(line);
-        let is_same = keys.matches(keys_of(archive), line, i64::MAX) && !keys.needs_snapshot();
+        let is_same = keys.matches(archive.keys(), line, i64::MAX) && !keys.needs_snapshot();
         match server_writing(line) {
             _ if is_same => {}
             // Release 0.1.1 records no keys, and would go on writing a superseded timeline.
@@ -96,7 +93,7 @@ impl<'a> Destination<'a> {
             keys,
             contents: self.contents,
         };
-        write_checkpoint(archive, timeline, checkpoint, details).await?;
+        archive.write_details(timeline, checkpoint, details).await?;
         if let Some(line) = self.superseded
             && let Some(mark) = line.mark.as_ref().filter(|mark| mark.zxid <= zxid)
         {

@@ -4,25 +4,21 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, bail};
-use zooid_backup::internal::{
-    CheckpointDetails, EpochHistory, is_logged, keys_of, read_checkpoint,
-};
 use zooid_backup::lineage::{Lineage, TxnFingerprint};
 use zooid_backup::{
-    Archive, Catalog, LogSegment, StoredCheckpoint, TimelineCheckpoint, TimelineEntry,
-    last_logged_before, payload_time, restored_from,
+    Archive, Catalog, CheckpointDetails, EpochHistory, LogSegment, StoredCheckpoint,
+    TimelineCheckpoint, TimelineEntry, is_logged, last_logged_before, payload_time, restored_from,
 };
 use zooid_model::id::HexId;
-use zooid_node::internal::with_verified_boundaries;
+use zooid_node::with_verified_boundaries;
 use zooid_probe::{DEFAULT_TIMEOUT, four_letter_word};
-use zooid_proto::internal::shares_epoch;
 use zooid_proto::zxid::{counter, epoch};
-use zooid_store::internal::has_gap;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log::MAX_PAYLOAD;
 use zooid_store::log_reader::LogEntry;
 use zooid_store::scan::LogScan;
 use zooid_store::snapshot::{DiscardingSink, passes_precheck, read_file};
+use zooid_store::tail::has_gap;
 use zooid_store::{
     CorruptLog, CorruptionKind, DataDirs, FileSystem as _, OsFileSystem, StoreError, epochs, record,
 };
@@ -137,8 +133,8 @@ async fn fill_gaps(
     {
         for gap in &line.gaps {
             let CheckpointDetails { history, keys, .. } =
-                read_checkpoint(archive, &line.timeline).await?.1;
-            if !keys.matches(keys_of(archive), line, gap.from) {
+                archive.read_details(&line.timeline).await?.1;
+            if !keys.matches(archive.keys(), line, gap.from) {
                 continue;
             }
             let mut upload = Upload {
@@ -186,7 +182,7 @@ async fn refuse_outdated_member(
             continue;
         };
         let theirs = archive.epoch_history(&line.timeline).await?;
-        if epoch(last) > 0 && shares_epoch(&own, &theirs, last) && !theirs.has_abandoned(last) {
+        if epoch(last) > 0 && own.shares_epoch(&theirs, last) && !theirs.has_abandoned(last) {
             bail!(
                 "timeline {} lacks the transactions after {:#x}, but the log in {} cannot add them: it begins at {first:#x}, or \
                  the keys differ. Nothing was stored; try another member's directory, or save this one to another location",
@@ -324,7 +320,7 @@ impl Upload<'_> {
                     break Ok(());
                 }
                 if self.histories.is_some_and(|(own, theirs)| {
-                    !shares_epoch(own, theirs, entry.zxid) || theirs.has_abandoned(entry.zxid)
+                    !own.shares_epoch(theirs, entry.zxid) || theirs.has_abandoned(entry.zxid)
                 }) {
                     break Ok(());
                 }

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use zooid_backup::internal::{Gap, KeyHistory, TimelineRelations, read_checkpoint};
 use zooid_backup::{
-    Archive, BackupError, BackupObject, Catalog, PointInTime, RestorableRange, Timeline,
-    TimelineEntry,
+    Archive, BackupError, BackupObject, Catalog, Gap, KeyHistory, PointInTime, RestorableRange,
+    Timeline, TimelineEntry, TimelineRelations,
 };
 use zooid_model::id::HexId;
 
@@ -136,7 +135,7 @@ impl ListingWithKeys {
         let mut keys = BTreeMap::new();
         for line in &catalog.timelines {
             if line.objects().any(|object| object.encrypted) {
-                let mut history = read_checkpoint(archive, &line.timeline).await?.1.keys;
+                let mut history = archive.read_details(&line.timeline).await?.1.keys;
                 history.check_snapshots(line);
                 let first = line.spans.first().map_or(0, |span| span.from);
                 let oldest_needed =

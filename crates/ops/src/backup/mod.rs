@@ -39,11 +39,11 @@ pub struct Server<'a> {
 }
 
 /// Whether a backup from `source` can include a policy with its hashes.
-pub(crate) fn may_have_hashes(source: &Source<'_>) -> bool {
+pub fn may_have_hashes(source: &Source<'_>) -> bool {
     match source {
         Source::Directory { data_dir, .. } => {
             std::fs::read(data_dir.join(zooid_config::OVERRIDES_FILE))
-                .is_ok_and(|it| zooid_config::internal::has_marker(&it))
+                .is_ok_and(|it| zooid_config::has_marker(&it))
         }
         Source::Download { auth, .. } => auth.is_some_and(|(scheme, _)| scheme == "Bearer"),
     }

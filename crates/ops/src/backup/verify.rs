@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use serde::Serialize;
-use zooid_backup::internal::{needs_other_key, visit_slices};
 use zooid_backup::{
-    Archive, BackupError, BackupObject, Catalog, PointInTime, RestoreChain, Timeline, TimelineEntry,
+    Archive, BackupError, BackupObject, Catalog, PointInTime, RestoreChain, Timeline,
+    TimelineEntry, needs_other_key,
 };
 use zooid_model::id::HexId;
 use zooid_node::Settings;
@@ -64,7 +64,7 @@ pub fn verify(archive: &Archive, catalog: &Catalog) -> Result<Verification, Back
 pub fn verify_in_slices(archive: &Archive, outline: &Catalog) -> Result<Verification, BackupError> {
     let mut verifier = Verifier::new(archive, outline)?;
     for line in &outline.timelines {
-        visit_slices(archive, line, MAX_SLICE_SEGMENTS, &mut |slice| {
+        archive.visit_slices(line, MAX_SLICE_SEGMENTS, &mut |slice| {
             verifier.verify_slice(slice)
         })?;
     }

@@ -22,14 +22,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use tokio::net::TcpListener;
-use zooid_config::internal::CARRIED_OVER;
-use zooid_config::internal::read_stored_versions;
-use zooid_config::{ConfigSources, Member, Membership, Role, examine, stored_membership_path};
+use zooid_config::{
+    CARRIED_OVER, ConfigSources, Member, Membership, Role, examine, read_stored_versions,
+    stored_membership_path,
+};
 use zooid_proto::defaults::CLIENT_PORT;
 use zooid_proto::zxid;
-use zooid_runtime::internal::{StatefulSet, has_data};
-use zooid_runtime::internal::{explain_nested_database, retire_memberships, write_membership};
+use zooid_runtime::StatefulSet;
 use zooid_runtime::startup::joining::{LEAVE, LEAVE_ID};
+use zooid_runtime::startup::open::{explain_nested_database, has_data};
 use zooid_store::layout::INITIALIZE;
 
 use crate::files::{create_dirs, with_owner, write_atomically};
@@ -93,7 +94,13 @@ pub fn prepare(
     let newest = || read_stored_versions(&base).into_keys().next_back();
     if newest() == Some(CARRIED_OVER) {
         // After a reset or a restore, the service knows the members better than the directory.
-        retire_memberships(&base, "discovery", |_| true)?;
+        zooid_runtime::ensemble::config_files::retire(
+            &zooid_store::OsFileSystem,
+            &base,
+            "discovery",
+            None,
+            |_| true,
+        )?;
     }
     let recovered = last_recovery_epoch(&config.data_dir)?.map(|epoch| zxid::make(epoch, 0));
     if let Some(version) = recovered.filter(|&version| newest() < Some(version)) {
@@ -103,8 +110,18 @@ pub fn prepare(
     if let Some((_, stored)) = read_stored_versions(&base).pop_last() {
         if let Some(renamed) = stored.and_then(|it| peers.rename(&it, id)) {
             // The volume is a copy, or has moved. Its proposal has the former names too.
-            retire_memberships(&base, "move", |_| false)?;
-            write_membership(&base, &renamed)?;
+            zooid_runtime::ensemble::config_files::retire(
+                &zooid_store::OsFileSystem,
+                &base,
+                "move",
+                None,
+                |_| false,
+            )?;
+            zooid_runtime::ensemble::config_files::write_membership(
+                &zooid_store::OsFileSystem,
+                &base,
+                &renamed,
+            )?;
         }
         return Ok(BootstrapOutcome::Ready);
     }
@@ -167,7 +184,12 @@ fn write_list(base: &Path, version: i64, members: impl Iterator<Item = Member>) 
         version,
         ..Membership::default()
     };
-    write_membership(base, &membership).map_err(io::Error::other)
+    zooid_runtime::ensemble::config_files::write_membership(
+        &zooid_store::OsFileSystem,
+        base,
+        &membership,
+    )
+    .map_err(io::Error::other)
 }
 
 /// Probes the peers until this member can bootstrap or join.

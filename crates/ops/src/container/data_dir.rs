@@ -3,9 +3,9 @@
 use std::io;
 
 use zooid_config::Config;
-use zooid_runtime::internal::has_data;
 use zooid_runtime::settings::storage_options::recover_options;
 use zooid_runtime::startup::initial_acls::PENDING;
+use zooid_runtime::startup::open::has_data;
 use zooid_store::layout::INITIALIZE;
 
 use crate::files::{create_dirs, write_atomically};

@@ -9,7 +9,7 @@ use zooid_config::{
     ConfigSources, SettingScope, SystemProperty, Warning, WarningSeverity, examine, find, is_key,
     nearest, with_setting,
 };
-use zooid_runtime::internal::test_settings::{MEMBER, SERVER};
+use zooid_runtime::startup::test_settings::{MEMBER, SERVER};
 
 /// The ports, addresses and directories. One value cannot serve three members on one host, and the printed addresses
 /// and the cleanup rely on them.

@@ -7,19 +7,18 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, lchown};
 use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context as _, Error, bail, ensure};
-use zooid_config::stored_membership_path;
 use zooid_config::{
-    Config, ConfigSources, Member, Membership, examine, internal, properties,
+    Config, ConfigSources, Member, Membership, examine, properties, stored_membership_path,
     with_dynamic_file_for, with_setting,
 };
 use zooid_proto::address;
 use zooid_runtime::control::export_settings::{SCRIPTS, SettingsTemplate};
 use zooid_runtime::ensemble::config_files::ConfigFiles;
-use zooid_runtime::internal::record_used_invitation;
-use zooid_runtime::internal::{has_data, retire_memberships};
+use zooid_runtime::record_used_invitation;
 use zooid_runtime::settings::storage_options::directories;
 use zooid_runtime::startup::admission::{ADMISSION_FILE, Admission};
 use zooid_runtime::startup::claim;
+use zooid_runtime::startup::open::has_data;
 use zooid_store::{AtomicFile, OsFileSystem};
 
 use super::invitation::{Invitation, JoinToken};
@@ -109,7 +108,7 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     }
 
     // The server must not take the inviter's lines for edits of those that it had on this host before.
-    for name in [internal::LAST_READ_FILE, internal::EDITS_FILE] {
+    for name in [zooid_config::LAST_READ_FILE, zooid_config::EDITS_FILE] {
         let path = config.data_dir.join(name);
         if !keeps_settings && path.exists() {
             std::fs::remove_file(&path)
@@ -133,7 +132,13 @@ pub fn install(token: &JoinToken, file: &Path, data_dir: Option<&Path>) -> anyho
     if !keeps_settings && !has_data(&config)? {
         // The memberships of the host's former server would make the new lines look like an edit.
         let base = stored_membership_path(Some(file), &config.data_dir);
-        retire_memberships(&base, "join", |_| true)?;
+        zooid_runtime::ensemble::config_files::retire(
+            &zooid_store::OsFileSystem,
+            &base,
+            "join",
+            None,
+            |_| true,
+        )?;
     }
     if let Some(admission) = &invitation.admission {
         admission.write(&config.data_dir)?;
@@ -230,7 +235,7 @@ pub fn resume_admission(config: &Config) -> anyhow::Result<()> {
 
 /// A server starts only if its membership lists it.
 fn list_as_observer(membership: &mut Membership, admission: &Admission) -> anyhow::Result<()> {
-    internal::list_as_observer(membership, &admission.member().map_err(Error::msg)?);
+    zooid_config::list_as_observer(membership, &admission.member().map_err(Error::msg)?);
     Ok(())
 }
 

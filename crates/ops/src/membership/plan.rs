@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Error, bail, ensure};
 use zooid_config::{Member, Membership, Role};
-use zooid_health::internal::BackupReport;
+use zooid_health::BackupReport;
 use zooid_proto::address;
 use zooid_runtime::startup::admission::{Admission, remove_member};
 use zooid_zab::is_quorum;

@@ -48,7 +48,8 @@ impl PreparedChange {
         PreparedChange::with_roster(admin, Roster::read(admin).await?, change, ca_dir).await
     }
 
-    pub(crate) async fn with_roster(
+    /// Checks a change against a roster that the caller has read.
+    pub async fn with_roster(
         admin: &Administrator,
         roster: Roster,
         change: &Change,
@@ -90,7 +91,7 @@ impl PreparedChange {
     }
 
     /// Returns the addresses in a connect string at which a member listens that this change removes or moves.
-    pub(crate) fn vacated(&self, servers: &str) -> Vec<String> {
+    pub fn vacated(&self, servers: &str) -> Vec<String> {
         let before = &self.roster.facts.membership.members;
         let mut servers = zooid_client::servers(servers).unwrap_or_default();
         let leaving = before.values().filter(|old| {

@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use zooid_config::{Member, Membership, Role};
-use zooid_health::internal::backup_of;
 use zooid_health::{Presence, ProbeFailure};
 use zooid_runtime::control::membership::{GetMembership, MembershipState};
-use zooid_runtime::internal::highest_id;
 
 use super::plan::{Change, Facts};
 use crate::administrator::{self, Administrator, CallError};
@@ -21,7 +19,8 @@ pub struct Roster {
     /// Why the other members do not.
     pub(super) failures: Vec<(administrator::Member, CallError)>,
     states: BTreeMap<i64, &'static str>,
-    pub(crate) addresses: Vec<(String, bool)>,
+    /// The members' client addresses, each with whether it uses TLS.
+    pub addresses: Vec<(String, bool)>,
 }
 
 /// One row of `zooid member list`.
@@ -60,7 +59,7 @@ impl Roster {
         facts.running = survey.reports().filter_map(|(one, _)| one.id).collect();
         let reports = survey.reports();
         facts.backups = reports
-            .filter_map(|(one, own)| one.id.zip(backup_of(own).cloned()))
+            .filter_map(|(one, own)| one.id.zip(own.backup.as_ref().cloned()))
             .collect();
         let is_silent = |id| {
             survey.members().any(|one| {
@@ -111,7 +110,7 @@ impl Roster {
         contacts.retain(|id, _| members.contains_key(id));
         for (_, state) in contacts.values() {
             facts.standalone_enabled |= state.standalone_enabled;
-            facts.highest_id = facts.highest_id.max(highest_id(state));
+            facts.highest_id = facts.highest_id.max(state.highest_id);
             facts.learners.extend(&state.learners);
             for (&id, line) in state
                 .invited
@@ -153,7 +152,8 @@ impl Roster {
         rows.collect()
     }
 
-    pub(crate) fn already_done(&self, change: &Change) -> Option<String> {
+    /// Explains why the change needs no step, if it needs none.
+    pub fn already_done(&self, change: &Change) -> Option<String> {
         self.facts.already_done(change)
     }
 

@@ -1,7 +1,6 @@
 //! Compares the members' access rules with those that Apache ZooKeeper would have.
 
-use zooid_health::internal::{AccessReport, access_of, merge};
-use zooid_health::{Finding, Level, Survey};
+use zooid_health::{AccessReport, Finding, Level, Survey, merge};
 
 /// Warns if Java has ignored a policy that the first Zooid member will apply again.
 pub(super) fn to_zooid(ensemble: &Survey, has_policy: bool) -> Option<Finding> {
@@ -33,7 +32,7 @@ pub(super) fn to_java(ensemble: &Survey) -> Vec<Finding> {
         let mut add = |level, text: &str, advice: &str| {
             findings.push(Finding::new(level, member.name(), text, advice))
         };
-        match own.and_then(|it| access_of(it.1)) {
+        match own.and_then(|it| it.1.access.as_ref()) {
             Some(report) => compare(report, &mut add),
             None => add(
                 Level::Risk,
@@ -50,7 +49,7 @@ pub(super) fn to_java(ensemble: &Survey) -> Vec<Finding> {
 fn pending_reconnects(ensemble: &Survey) -> Option<Finding> {
     // Only Zooid counts such clients, so the sum means nothing once a member is down or runs Java.
     let reports = ensemble.members().map(|member| {
-        let report = access_of(ensemble.report_of(member)?)?.passwords;
+        let report = ensemble.report_of(member)?.access.as_ref()?.passwords;
         report.filter(|it| it.issues_only_public)
     });
     let reports = Option::<Vec<_>>::from_iter(reports)?;

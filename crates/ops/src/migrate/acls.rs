@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use zooid_client::{Client, Error, ErrorCode, Options, Security};
-use zooid_proto::internal::POLICY;
-use zooid_proto::reserved::CLOSED;
+use zooid_proto::reserved::{CLOSED, POLICY};
 use zooid_subtree::{NodeReadResult, Walker};
 
 /// The ephemeral owner of a container node (`EphemeralType` in Java).

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use zooid_health::internal::{refused_words, rolling_checks};
-use zooid_health::{Finding, Level, MemberSample, ServerImplementation, Survey};
+use zooid_health::{
+    Finding, Level, MemberSample, ServerImplementation, Survey, refused_words, rolling_checks,
+};
 use zooid_node::auth::{SUPER, Scheme};
 use zooid_node::capacity::memory_for_tree;
 use zooid_proto::reserved::CLOSED;

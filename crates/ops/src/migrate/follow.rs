@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use zooid_health::internal::{rolling_checks, unexplained_failure};
-use zooid_health::{Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey, worst};
-use zooid_probe::internal::resample;
-use zooid_probe::{ProbeDepth, Prober, hosts};
+use zooid_health::{
+    Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey, rolling_checks,
+    unexplained_failure, worst,
+};
+use zooid_probe::{ProbeDepth, Prober, hosts, resample};
 
 use super::Target;
 use super::comparison::check_max_buffer;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use tokio::time::{Instant, sleep};
-use zooid_health::internal::rolling_checks;
-use zooid_health::{Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey};
-use zooid_probe::internal::resample;
-use zooid_probe::{ProbeDepth, Prober};
+use zooid_health::{
+    Finding, Level, MemberSample, ProbeFailure, ServerReport, Survey, rolling_checks,
+};
+use zooid_probe::{ProbeDepth, Prober, resample};
 use zooid_proto::zxid::counter;
 
 /// The interval between two samples while waiting.

@@ -1,8 +1,7 @@
 //! Collects the facts that a migration depends on.
 
 use zooid_health::{Finding, Survey};
-use zooid_probe::internal::resample;
-use zooid_probe::{ProbeDepth, Prober};
+use zooid_probe::{ProbeDepth, Prober, resample};
 
 use super::acls::{AclScanOptions, AclScanReport, survey};
 use super::health::require_serving_member;

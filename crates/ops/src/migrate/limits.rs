@@ -1,9 +1,8 @@
 //! Compares the load on the running Java members with the limits that only Zooid has.
 
-use zooid_config::internal::parse_extensions;
 use zooid_config::{Config, ConfigSources, examine};
 use zooid_health::{Finding, Level, ServerImplementation, ServerReport, Survey};
-use zooid_node::internal::required_watch_bytes;
+use zooid_node::required_watch_bytes;
 use zooid_tree::Tree;
 
 /// The memory of a watch on a path of 112 bytes. Java does not report the paths' lengths.
@@ -75,7 +74,7 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
     let handshakes = tls.and_then(|it| it.handshake_limit).map_or(0, u64::from);
     let max_reply = config.settings.multi_read_max_bytes as u64;
     let tree = tree_bytes(ensemble).unwrap_or(0);
-    let max_tree = parse_extensions(&config).max_tree_bytes.unwrap_or(0);
+    let max_tree = config.parse_extensions().max_tree_bytes.unwrap_or(0);
     let table = [
         ("maxTreeBytes", tree, max_tree),
         ("watches.bytes", watch_bytes, limits.watch_bytes),

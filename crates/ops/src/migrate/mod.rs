@@ -20,11 +20,19 @@ mod settings;
 use zooid_health::ServerImplementation;
 
 pub use acls::{AclScanOptions, AclScanReport};
+pub use assess::assess;
+pub use assess::obstacles;
+pub use comparison::check_max_buffer;
+pub use comparison::compare_settings;
 pub use comparison::{ConfigAddition, SettingsComparison};
 pub use follow::{
     CommandTemplates, MigrationEvent, MigrationOptions, MigrationStopReason, ServiceAction, follow,
 };
+pub use health::check_health;
+pub use health::require_serving_member;
+pub use inspection::Inspection;
 pub use plan::Step;
+pub use plan::steps;
 pub use settings::{SettingIssue, Severity, check_settings};
 
 /// The implementation to migrate to.

@@ -56,7 +56,7 @@ pub fn check_settings(mut sources: ConfigSources) -> Vec<SettingIssue> {
                 config.purge.retain
             ),
         }));
-        let saved = zooid_config::internal::describe_saved(&config.data_dir);
+        let saved = zooid_config::describe_saved(&config.data_dir);
         issues.extend((!saved.is_empty()).then(|| SettingIssue {
             severity: Severity::Note,
             text: format!(

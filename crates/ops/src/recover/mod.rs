@@ -69,7 +69,8 @@ pub async fn assess(options: &RecoverOptions) -> anyhow::Result<Assessment> {
     assess_with(options, RecoveryChoices::default()).await
 }
 
-pub(crate) async fn assess_with(
+/// Examines the data and asks the other members, without changing anything.
+pub async fn assess_with(
     options: &RecoverOptions,
     choices: RecoveryChoices,
 ) -> anyhow::Result<Assessment> {
@@ -159,7 +160,8 @@ pub fn recover(
     recover_with(assessment, options, RecoveryChoices::default())
 }
 
-pub(crate) fn recover_with(
+/// Makes this data the start of a new ensemble.
+pub fn recover_with(
     assessment: &mut Assessment,
     options: &RecoverOptions,
     choices: RecoveryChoices,

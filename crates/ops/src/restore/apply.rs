@@ -7,7 +7,6 @@ use anyhow::bail;
 use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl, perms};
 use zooid_proto::path::parent;
 use zooid_subtree::acl::transitional;
-use zooid_subtree::internal::push_raise;
 use zooid_subtree::sequence::MAX_STEPS;
 use zooid_subtree::{
     BatchWriter, CompletedWrite, MAX_IN_FLIGHT, NodeReadResult, ReadFields, Status, Write,
@@ -108,7 +107,7 @@ impl<'a> Applier<'a, '_> {
         let result = match write {
             Some((write, step)) => match (write, &step.change) {
                 (Write::RaiseCounter { path, steps }, &Change::RaiseCounter { next }) => {
-                    push_raise(&mut self.writer, path, (steps, next), step).await
+                    self.writer.push_raise(path, (steps, next), step).await
                 }
                 (write, _) => self.writer.push(write, step).await,
             },

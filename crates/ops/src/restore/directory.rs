@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use serde::Serialize;
-use zooid_backup::internal::catalog_at;
 use zooid_backup::{Archive, PointInTime, TimelineEntry};
-use zooid_config::internal::CARRIED_OVER;
+use zooid_config::CARRIED_OVER;
 use zooid_history::replay_chain;
 use zooid_model::id::HexId;
-use zooid_node::internal::GuardedNodes;
+use zooid_node::GuardedNodes;
 use zooid_node::recover::RecoveryError;
 use zooid_probe::hosts::ConfigHosts;
-use zooid_proto::internal::POLICY;
 use zooid_proto::members::Membership;
 use zooid_proto::path::CONFIG;
 use zooid_proto::provenance::Provenance;
+use zooid_proto::reserved::POLICY;
 use zooid_proto::zxid;
 use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, epochs};
@@ -108,7 +107,7 @@ pub struct RestoreChoices {
 }
 
 /// Like [`to_directory`], with further options.
-pub(crate) async fn to_directory_with(
+pub async fn to_directory_with(
     backup: &BackupSource,
     at: &PointInTime,
     options: &DirectoryOptions,
@@ -213,7 +212,11 @@ async fn fill(
         let newest = selection.newest_of_history(&archive).await?;
         let choose = {
             let (archive, timeline) = (archive.clone(), backup.timeline.clone());
-            move |at| catalog_at(&archive, &at, timeline.as_ref())?.chain(&at, timeline.as_ref())
+            move |at| {
+                archive
+                    .catalog_at(&at, timeline.as_ref())?
+                    .chain(&at, timeline.as_ref())
+            }
         };
         let chosen =
             tokio::task::spawn_blocking(move || policy_at.map(choose).transpose()).await??;

@@ -6,9 +6,8 @@ use zooid_client::{Client, Error, ErrorCode, perms};
 use zooid_history::{NodeState, RestoreAction, restore_action};
 use zooid_proto::path::{QUOTA, parent};
 use zooid_proto::reserved;
-use zooid_subtree::internal::check_distant_raise;
 use zooid_subtree::path::{ancestors, child, is_within};
-use zooid_subtree::sequence::{CounterFailureCause, next_number};
+use zooid_subtree::sequence::{CounterFailureCause, check_distant_raise, next_number};
 use zooid_subtree::{MAX_IN_FLIGHT, Node, NodeReadResult, ReadFields, read_nodes};
 use zooid_tree::{NodeRef, Tree};
 

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use serde::Serialize;
-use zooid_backup::internal::{TimelineRelations, catalog_at, needs_other_key, visit_segments};
 use zooid_backup::{
     Archive, BackupError, BackupObject, BackupObjectKind, Catalog, EncryptionKeys, PointInTime,
-    RestoreChain, Timeline, TimelineEntry,
+    RestoreChain, Timeline, TimelineEntry, TimelineRelations, needs_other_key,
 };
 use zooid_history::replay_chain;
 use zooid_model::id::HexId;
@@ -100,7 +99,7 @@ impl SelectedObjects {
         backup: &BackupSource,
     ) -> anyhow::Result<SelectedObjects> {
         let timeline = backup.timeline.as_ref();
-        let catalog = catalog_at(archive, at, timeline)?;
+        let catalog = archive.catalog_at(at, timeline)?;
         if catalog.timelines.is_empty() {
             bail!("{} holds no backup: check --backup", backup.location);
         }
@@ -392,7 +391,9 @@ impl SelectedObjects {
         };
         self.line().pieces.iter().for_each(&mut examine);
         if self.is_partial
-            && visit_segments(archive, &self.chain.timeline, restored_zxid, &mut examine).is_err()
+            && archive
+                .visit_segments(&self.chain.timeline, restored_zxid, &mut examine)
+                .is_err()
         {
             // S3 Express lists only whole directories.
             let lines = archive.catalog_now()?.timelines.into_iter();

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use zooid_backup::{Archive, Catalog, PointInTime};
-use zooid_history::internal::{Depth, Selection, replay_selected, selected_at, walk_selected};
-use zooid_history::{ChainError, HistoryEvent, Sources, TreeAt};
+use zooid_history::{ChainError, Depth, HistoryEvent, Selection, Sources, TreeAt, replay_selected};
 use zooid_model::id::HexId;
 use zooid_proto::path::{CONFIG, QUOTA};
 use zooid_proto::reserved;
@@ -139,7 +138,7 @@ impl Source {
                     log_dir: log_dir.clone(),
                     ..Sources::default()
                 };
-                let state = selected_at(&sources, at, &nodes)?;
+                let state = sources.selected_at(at, &nodes)?;
                 let hint = state
                     .tree
                     .get(path)
@@ -225,8 +224,7 @@ fn find_in_backup(
 
 fn find_in_data_dir(sources: &Sources, path: &str) -> anyhow::Result<Option<String>> {
     let mut finder = DeletionFinder::new(path);
-    walk_selected(
-        sources,
+    sources.walk_selected(
         (&PointInTime::Zxid(0), &PointInTime::Latest),
         &Selection::subtrees([path]),
         &|changed| is_within(changed, path),

@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, anyhow};
 use zooid_model::terminal::escape;
-use zooid_node::internal::validate_rule_syntax;
+use zooid_node::validate_rule_syntax;
 use zooid_proto::records::{Acl, split_acl};
-use zooid_runtime::internal::{AccessReport, CheckAccess};
+use zooid_runtime::{AccessReport, CheckAccess};
 
 use super::identities;
 use crate::administrator::{Administrator, CallError};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{anyhow, bail, ensure};
-use zooid_config::internal::SubtreeAcl;
+use zooid_config::SubtreeAcl;
 use zooid_model::terminal::{escape, json_line};
-use zooid_node::internal::validate_rule_syntax;
+use zooid_node::validate_rule_syntax;
 use zooid_proto::records::Acl;
 use zooid_subtree::acl;
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, bail, ensure};
-use zooid_config::internal::SubtreeAcl;
+use zooid_config::SubtreeAcl;
 use zooid_model::terminal::escape;
 use zooid_node::auth::user_of;
-use zooid_node::internal::validate_rule_syntax;
+use zooid_node::validate_rule_syntax;
 use zooid_proto::records::Acl;
-use zooid_runtime::internal::{
+use zooid_runtime::{
     AclEntry, AffectedClient, PathRules, PolicyUpdate, RuleReplacement, SubtreeAclView,
 };
 use zooid_subtree::acl;

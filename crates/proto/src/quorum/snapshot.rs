@@ -149,7 +149,7 @@ impl SnapshotDecoder {
 
     /// Skips the buffered items, and returns whether the snapshot has ended. It reports the same errors
     /// as [`SnapshotDecoder::next_item`], but decodes no node.
-    pub(crate) fn skip_items(&mut self) -> Result<bool, SnapshotStreamError> {
+    pub fn skip_items(&mut self) -> Result<bool, SnapshotStreamError> {
         while let Some(len) = self.complete_item()? {
             // A complete node is invalid only if its path is null.
             let has_path = self.bytes[self.begin] != 0xFF;

@@ -97,7 +97,6 @@ impl SharedCache {
         update(&mut self.lock().pending);
     }
 
-    #[cfg(feature = "internal")]
     pub(super) fn is_pending(&self, path: &str) -> bool {
         let state = self.lock();
         state.pending.contains(path) || state.pending.range(below(path)).next().is_some()

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use zooid_health::internal::{Observation, SurveyBuilder, explain_data_fault, observations_mut};
 use zooid_health::{
-    FourLetterReply, Metrics, ProbeFailure, SelfReport, ServerImplementation, Survey,
-    colocated_client_port, current_memberships,
+    FourLetterReply, Metrics, Observation, ProbeFailure, SelfReport, ServerImplementation, Survey,
+    SurveyBuilder, colocated_client_port, current_memberships, explain_data_fault,
+    observations_mut,
 };
 use zooid_http::client::Request;
 use zooid_proto::address;

@@ -5,10 +5,9 @@ use crate::admin::metrics::MetricsSnapshot;
 use crate::ensemble::elections::{Election, ElectionLog, ElectionTotals};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use zooid_health::Leadership;
-use zooid_health::internal::impaired_voters;
+use zooid_health::{Leadership, impaired_voters};
+use zooid_node::LeaderPriority;
 use zooid_node::ensemble_stats::FailoverStats;
-use zooid_node::internal::{LeaderPriority, leader_priority};
 use zooid_zab::ElectionCause;
 
 fn log<'a>(at: &'a MetricsSnapshot<'_>) -> Option<&'a ElectionLog> {
@@ -33,7 +32,7 @@ pub(super) fn leadership(at: &MetricsSnapshot<'_>, value: fn(Leadership) -> i64)
 }
 
 pub(super) fn priority(at: &MetricsSnapshot<'_>, value: fn(&LeaderPriority) -> f64) -> Vec<Sample> {
-    unlabelled(log(at).map(|_| value(leader_priority(&at.server.shared))))
+    unlabelled(log(at).map(|_| value(&at.server.shared.leader_priority)))
 }
 
 pub(super) fn fast_failover_enabled(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

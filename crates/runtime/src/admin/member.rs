@@ -2,7 +2,7 @@
 
 use crate::state::{MemberState, Server};
 use zooid_config::Membership;
-use zooid_health::internal::member_mode;
+use zooid_health::member_mode;
 use zooid_zab::Role;
 
 /// Returns the server's mode, such as `leader` or `standalone`.

@@ -59,7 +59,7 @@ pub fn candidate_addresses(server: &Server, member: &Member) -> Vec<CandidateAdd
 }
 
 /// Returns a member's candidate addresses, each with the context that it needs for TLS.
-pub(crate) fn client_ports(server: &Server, member: &Member) -> Vec<(String, Option<Context>)> {
+pub fn client_ports(server: &Server, member: &Member) -> Vec<(String, Option<Context>)> {
     let candidates = candidate_addresses(server, member).into_iter();
     candidates.map(|it| (it.to_string(), it.tls)).collect()
 }

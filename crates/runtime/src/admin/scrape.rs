@@ -32,7 +32,7 @@ async fn scrape(State(server): State<Arc<Server>>, RawQuery(asked): RawQuery) ->
 }
 
 /// Answers a request with the query `asked`. Only an administrator gets the names that need a login.
-pub(crate) async fn respond(
+pub async fn respond(
     server: Arc<Server>,
     asked: Option<String>,
     is_administrator: bool,

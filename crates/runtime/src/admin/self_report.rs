@@ -4,18 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
-use zooid_health::internal::{
-    AccessReport, IsolationReport, MemberFacts, Observation, PasswordReport, set_access,
-    set_backup, set_history, set_uninitialised, set_wait,
-};
 use zooid_health::{
-    FullReport, MemberSample, ProbeFailure, ReportRequest, SelfReport, ServerImplementation,
-    ServerReport, Version,
+    AccessReport, FullReport, IsolationReport, MemberFacts, MemberSample, Observation,
+    PasswordReport, ProbeFailure, ReportRequest, SelfReport, ServerImplementation, ServerReport,
+    Version,
 };
-use zooid_node::internal::{
-    PasswordSetting, awaits_all_voters, blocked_subjects, password_state, policy_state,
-    reconnected_sessions, secret_sessions,
-};
+use zooid_node::PasswordSetting;
 use zooid_proto::path::CONFIG;
 use zooid_proto::records::{Acl, perms};
 use zooid_store::OsFileSystem;
@@ -24,11 +18,8 @@ use crate::admin::context::CommandContext;
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::{data_metrics, health_metrics, member, prometheus, responses, sequences, text};
 use crate::security::visibility::ReadPermissions;
-use crate::state::Server;
-use crate::state::events;
-use zooid_node::internal::{
-    has_secret_password, lacks_session_secret, subtree_acls, wants_secret_passwords,
-};
+use crate::state::{Server, events};
+use zooid_node::has_secret_password;
 
 /// Returns what another member would collect from this one.
 pub(super) fn observe(server: &Server, address: String) -> Observation {
@@ -138,16 +129,13 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     }
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
-    set_access(&mut own, access(server, is_administrator));
-    let needs_others = !server.shared.is_running() && awaits_all_voters(&server.shared);
-    set_uninitialised(&mut own, needs_others || is_uninitialised(server));
+    own.access = Some(access(server, is_administrator));
+    let needs_others = !server.shared.is_running() && server.shared.storage.awaits_all_voters();
+    own.is_uninitialised = needs_others || is_uninitialised(server);
     let backup = server.backup.as_ref();
-    set_backup(
-        &mut own,
-        backup.map(|it| it.report(&server.shared, server.clock.now(), is_administrator)),
-    );
+    own.backup = backup.map(|it| it.report(&server.shared, server.clock.now(), is_administrator));
     let contacts = (server.member()).map(|it| it.membership.lock().contacts.clone());
-    set_history(&mut own, events::list(server), contacts.unwrap_or_default());
+    (own.events, own.contacts) = (events::list(server), contacts.unwrap_or_default());
     let shortage = *server.snapshots.shortage.lock();
     own.missing_bytes
         .extend(shortage.map(|(setting, bytes)| (setting.to_owned(), bytes)));
@@ -156,7 +144,7 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
         if let Some(wait) = wait.as_mut().filter(|_| !shows_addresses) {
             wait.hide_addresses();
         }
-        set_wait(&mut own, wait.filter(|_| !server.shared.is_running()));
+        own.wait = wait.filter(|_| !server.shared.is_running());
         let removed = server
             .member()
             .map(|it| it.membership.lock().removed.clone());
@@ -179,13 +167,13 @@ pub(crate) fn is_uninitialised(server: &Server) -> bool {
 }
 
 fn access(server: &Server, is_administrator: bool) -> AccessReport {
-    let (state, summary) = (policy_state(&server.shared), server.access.read().clone());
+    let (state, summary) = (&server.shared.policy, server.access.read().clone());
     // A program that cannot reload has no summary, and reports a conflict unless its files include the policy.
     let version =
         (summary.as_ref()).map_or_else(|| state.current().version, |it| it.report.version);
     let (known, blocked) = (
         &summary.unwrap_or_default().report,
-        blocked_subjects(&server.shared, server.clock.now()),
+        server.shared.limits.blocked_subjects(server.clock.now()),
     );
     let hidden = |why: Option<String>| {
         why.map(|why| {
@@ -237,7 +225,7 @@ fn isolation(server: &Server) -> IsolationReport {
     let shared = &server.shared;
     let sessions = shared.sessions.all();
     let secret = sessions.iter().filter(|it| has_secret_password(it.id));
-    let acls = subtree_acls(shared);
+    let acls = shared.subtree_acls();
     let lets_anyone_write = |entry: &Acl<'_>| {
         entry.id.scheme() == "world"
             && entry.perms & (perms::WRITE | perms::CREATE | perms::DELETE) != 0
@@ -246,20 +234,20 @@ fn isolation(server: &Server) -> IsolationReport {
         subtree_acls: acls.as_ref().map_or(0, |acls| acls.rules().count()),
         protects_root: (acls.as_ref().and_then(|acls| acls.enforced("/")))
             .is_some_and(|rule| !rule.acl.iter().any(lets_anyone_write)),
-        wants_secret_passwords: wants_secret_passwords(shared),
-        lacks_secret: lacks_session_secret(shared),
+        wants_secret_passwords: shared.password_state().is_enabled(),
+        lacks_secret: shared.is_missing_session_secret(),
         secret_sessions: secret.count(),
         sessions: sessions.len(),
     }
 }
 
 fn password_report(shared: &zooid_node::ServerState) -> PasswordReport {
-    let state = password_state(shared);
+    let state = shared.password_state();
     PasswordReport {
         is_off: state.setting == PasswordSetting::Off,
         issues_only_public: state.issues_only_public(),
-        secret_sessions: secret_sessions(shared),
-        reconnected_sessions: reconnected_sessions(shared),
+        secret_sessions: shared.secret_sessions(),
+        reconnected_sessions: shared.reconnected_sessions(),
     }
 }
 

@@ -3,8 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use zooid_node::ConnHandle;
-use zooid_node::internal::{CloseCause, set_close_cause};
+use zooid_node::{CloseCause, ConnHandle};
 
 use crate::state::Server;
 
@@ -32,7 +31,7 @@ pub(crate) fn disconnect(
     links.retain(|link| link.has_socket());
     select(&mut links);
     for link in &links {
-        set_close_cause(link, CloseCause::server(reason));
+        link.set_close_cause(CloseCause::server(reason));
         link.disconnect();
     }
     links.len()

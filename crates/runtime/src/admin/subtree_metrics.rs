@@ -5,7 +5,7 @@ use crate::admin::metrics::{LIMITS, MetricsSnapshot, first_set, quota_nodes};
 use crate::admin::subtree_usage::{Usage, UsageReport};
 use std::collections::BTreeSet;
 use zooid_config::MetricsProvider;
-use zooid_node::internal::{RequestCounts, subtree_acls, subtree_requests};
+use zooid_node::RequestCounts;
 use zooid_proto::path::QUOTA;
 use zooid_tree::quota_subtree;
 
@@ -15,9 +15,9 @@ fn report<'a>(at: &'a MetricsSnapshot<'_>) -> &'a UsageReport {
 
 fn collect(at: &MetricsSnapshot<'_>) -> UsageReport {
     let (shared, mut report) = (&at.server.shared, UsageReport::default());
-    let acls = subtree_acls(shared);
+    let acls = shared.subtree_acls();
     let rules = BTreeSet::from_iter(acls.iter().flat_map(|it| it.rules()).map(|it| &*it.path));
-    for (path, requests) in subtree_requests(shared) {
+    for (path, requests) in shared.subtree_requests() {
         if rules.contains(&*path) || is_quota_visible(at, &path) {
             let usage = Usage {
                 requests,

@@ -1,7 +1,7 @@
 //! Defines the usage of the subtrees at one scrape.
 
 use std::collections::BTreeMap;
-use zooid_node::internal::RequestCounts;
+use zooid_node::RequestCounts;
 
 /// The usage at one scrape.
 #[derive(Default)]

@@ -1,23 +1,21 @@
 //! Defines the Zooid-specific metrics, which `/metrics` and `mntr zooid` report.
 
-use crate::admin::capacity_metrics as capacity;
-use crate::admin::connections;
-use crate::admin::data_metrics as data;
-use crate::admin::election_metrics as elections;
 use crate::admin::metric_family::{Labels, MetricFamily, MetricType, Sample, histogram};
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::ranking_metrics::{self as ranking, COST, DELAY, GROWTH};
-use crate::admin::sequences;
-use crate::admin::subtree_metrics as subtrees;
+use crate::admin::{
+    capacity_metrics as capacity, connections, data_metrics as data, election_metrics as elections,
+    sequences, subtree_metrics as subtrees,
+};
 use crate::net::tls_accept::max_handshakes;
 use crate::resources::descriptors;
 use crate::state::backup_metrics::BackupMetricsSnapshot;
 use crate::storage::space;
 use std::borrow::Cow;
 use std::collections::HashMap;
-use zooid_health::internal::AccessReport;
+use zooid_health::AccessReport;
+use zooid_node::Demand;
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
-use zooid_node::internal::{self, Demand};
 use zooid_node::limits::has_unenforced_quota;
 use zooid_node::operations::Traffic;
 use zooid_node::stages::Stage;
@@ -240,7 +238,7 @@ fn access(at: &MetricsSnapshot<'_>, value: fn(&AccessReport) -> u32) -> Vec<Samp
 }
 
 fn subtree_acl_denials(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    let acls = internal::subtree_acls(&at.server.shared);
+    let acls = at.server.shared.subtree_acls();
     let samples = acls.iter().flat_map(|acls| acls.rules()).map(|rule| {
         let mode = if rule.is_trial { "trial" } else { "enforced" };
         let labels = vec![
@@ -253,7 +251,7 @@ fn subtree_acl_denials(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 }
 
 fn policy_fault(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    let state = internal::policy_state(&at.server.shared);
+    let state = &at.server.shared.policy;
     let summary = at.server.access.read().clone();
     let ignores_file =
         summary.is_some_and(|it| !it.report.stricter.is_empty() || it.report.users_error.is_some());
@@ -267,7 +265,7 @@ fn limit_rules(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 }
 
 fn demands(at: &MetricsSnapshot<'_>, value: fn(&Demand) -> u64) -> Vec<Sample> {
-    let mut all = internal::demands(&at.server.shared, at.now.mono_ms);
+    let mut all = zooid_node::demands(&at.server.shared, at.now.mono_ms);
     all.extend(max_handshakes(at.server).map(|limit| {
         let required = at.server.handshakes.required_limit();
         Demand::new(

@@ -18,15 +18,15 @@ use crate::state::backup_metrics::BackupMetrics;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot::{self, Receiver, error::TryRecvError};
-use zooid_backup::internal::continuous::{
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::oneshot::{self, Receiver};
+use zooid_backup::continuous::{
     ArchiverHost, BackupMember, ClockReading, LogUpload, SnapshotRequest,
 };
-use zooid_backup::internal::{self, CheckpointDetails, FullListing, LogCoverage};
 use zooid_backup::lineage::TxnFingerprint;
 use zooid_backup::{
-    Archive, BackupError, BackupObject, EncryptionKeys, PruneResult, Retention, StoredCheckpoint,
-    Timeline,
+    Archive, BackupError, BackupObject, CheckpointDetails, EncryptionKeys, FullListing,
+    LogCoverage, PruneResult, Retention, StoredCheckpoint, Timeline,
 };
 use zooid_config::BackupConfig;
 use zooid_store::tail::LogPosition;
@@ -94,7 +94,7 @@ impl ArchiverHost for ServerHost {
     }
 
     fn is_logged(&self, zxid: i64, expected: TxnFingerprint) -> Result<Option<bool>, BackupError> {
-        Ok(internal::is_logged(&self.server.dirs, zxid, expected)?)
+        Ok(zooid_backup::is_logged(&self.server.dirs, zxid, expected)?)
     }
 
     fn release_log(&self, archived: i64, needed: i64) {
@@ -102,7 +102,7 @@ impl ArchiverHost for ServerHost {
     }
 
     fn keys(&self) -> &EncryptionKeys {
-        internal::keys_of(&self.archive)
+        self.archive.keys()
     }
 
     fn retention_ms(&self) -> Option<i64> {
@@ -114,14 +114,14 @@ impl ArchiverHost for ServerHost {
     }
 
     async fn timelines(&self, after: Option<&Timeline>) -> Result<Vec<Timeline>, BackupError> {
-        internal::list_timelines(&self.archive, after).await
+        self.archive.list_timelines(after).await
     }
 
     async fn read_checkpoint(
         &self,
         timeline: &Timeline,
     ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
-        internal::read_checkpoint(&self.archive, timeline).await
+        self.archive.read_details(timeline).await
     }
 
     async fn write_checkpoint(
@@ -131,7 +131,9 @@ impl ArchiverHost for ServerHost {
         details: CheckpointDetails,
     ) -> Result<(), BackupError> {
         disk_space::check(&self.config.place, &self.server)?;
-        internal::append_checkpoint(&self.archive, timeline, checkpoint, details).await
+        self.archive
+            .append_checkpoint(timeline, checkpoint, details)
+            .await
     }
 
     async fn list_log(
@@ -140,7 +142,7 @@ impl ArchiverHost for ServerHost {
         after: i64,
         upto: i64,
     ) -> Result<LogCoverage, BackupError> {
-        internal::list_log(&self.archive, timeline, after, upto).await
+        self.archive.list_log(timeline, after, upto).await
     }
 
     async fn list_snapshots(
@@ -148,7 +150,7 @@ impl ArchiverHost for ServerHost {
         timeline: &Timeline,
         from: i64,
     ) -> Result<Vec<BackupObject>, BackupError> {
-        internal::list_snapshots(&self.archive, timeline, from).await
+        self.archive.list_snapshots(timeline, from).await
     }
 
     /// Uploads one segment of the transactions in `(after, upto]`, or reports that the local log lacks the next ones.
@@ -217,8 +219,9 @@ impl ArchiverHost for ServerHost {
             age_ms: self.retention_ms(),
             snapshots: self.config.retain_snapshots.map(|count| count as usize),
         };
-        let job =
-            internal::retention_job(&self.archive, timeline.clone(), keep, self.now().wall_ms);
+        let job = self
+            .archive
+            .retention_job(timeline.clone(), keep, self.now().wall_ms);
         let metrics = self.metrics.clone();
         let (finished, receiver) = oneshot::channel();
         self.transfers.retention = Some(receiver);

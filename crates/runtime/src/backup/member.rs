@@ -9,7 +9,7 @@
 
 use crate::admin::cluster;
 use crate::state::Server;
-use zooid_backup::internal::continuous::BackupMember;
+use zooid_backup::continuous::BackupMember;
 use zooid_backup::{BackupError, last_logged_before, restored_from};
 use zooid_config::{BackupWriterChoice, Role};
 use zooid_node::feed;
@@ -68,7 +68,7 @@ pub(super) fn is_empty(server: &Server, committed: i64) -> bool {
     // The closures defer the tree's lock and the listing until they are needed.
     let has_no_log = || (server.dirs.logs(&OsFileSystem)).is_ok_and(|logs| logs.is_empty());
     let has_no_epoch = server.epoch_history().last_epoch().is_none();
-    let has_no_change = || zooid_node::internal::is_unused(&server.shared.tree.read());
+    let has_no_change = || zooid_node::is_unused(&server.shared.tree.read());
     let is_epoch_start = counter(committed) == 0;
     committed == 0 || (is_epoch_start && has_no_epoch && has_no_change() && has_no_log())
 }

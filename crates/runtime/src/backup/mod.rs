@@ -30,10 +30,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
-use zooid_backup::internal::continuous::{Archiver, ArchiverOptions};
-use zooid_backup::internal::{is_read_failure, key_fingerprint, replace_keys, reread_keys};
+use zooid_backup::continuous::{Archiver, ArchiverOptions};
 use zooid_backup::lineage::Lineage;
-use zooid_backup::{Archive, BackupError, EncryptionKeys};
+use zooid_backup::{Archive, BackupError, EncryptionKeys, is_read_failure, reread_keys};
 use zooid_config::{BackupConfig, Config};
 use zooid_node::feed;
 
@@ -263,7 +262,7 @@ async fn run_rounds(archiver: &mut Archiver<ServerHost>) {
 async fn round(archiver: &mut Archiver<ServerHost>, is_last: bool) -> Result<i64, BackupError> {
     let host = archiver.host();
     let (server, metrics) = (host.server.clone(), host.metrics.clone());
-    metrics.progress().key_fingerprint = Some(key_fingerprint(&host.archive));
+    metrics.progress().key_fingerprint = Some(host.archive.key_fingerprint());
     let started = server.clock.now();
     let result = match feed::committed(&server.shared) {
         // An ensemble without transactions skips the round. A round confirms the quorum with a `sync`, which can commit an empty
@@ -316,7 +315,7 @@ fn reload_keys(archiver: &mut Archiver<ServerHost>) {
     let Some(keys) = reread_keys(file) else {
         return;
     };
-    let replaced = keys.and_then(|keys| replace_keys(archive, keys));
+    let replaced = keys.and_then(|keys| archive.replace_keys(keys));
     let has_changed = matches!(replaced, Ok(true));
     // This runs before every round, so it logs only the first of consecutive failures.
     if let Err(error) = &replaced

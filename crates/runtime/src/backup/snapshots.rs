@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::runtime::Handle;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
-use zooid_backup::internal::continuous::SnapshotRequest;
+use zooid_backup::continuous::SnapshotRequest;
 use zooid_backup::lineage::TxnFingerprint;
 use zooid_backup::{Archive, BackupError, BackupObject, Timeline, last_logged_before};
 use zooid_node::feed;

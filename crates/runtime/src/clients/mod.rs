@@ -4,21 +4,18 @@
 mod keeper_stream;
 mod port_moves;
 
-use crate::admin;
 use crate::clients::keeper_stream::StreamFormat;
-use crate::control;
 use crate::net::connection_limits::{Admission, ConnectionLimiter, PortSecurity};
 use crate::net::filtered_socket::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
 use crate::net::foreign_protocols;
 use crate::net::listen::{BoundPort, Listener, listen};
 use crate::net::memory_budget::{ConnectionBudget, MemoryBudget, TransferProgress};
 use crate::net::tls_accept::AcceptedConnection;
-use crate::platform;
-use crate::security::admin_token;
-use crate::security::logins;
+use crate::security::{admin_token, logins};
 use crate::state::Server;
 use crate::tasks::priority;
 use crate::tasks::shared_task::{self, SharedTask};
+use crate::{admin, control, platform};
 use bytes::{Buf, BytesMut};
 use socket2::SockRef;
 use std::cell::Cell;
@@ -39,11 +36,9 @@ use zooid_config::ClientAddress;
 use zooid_node::account::ExceededLimit;
 use zooid_node::auth::certified;
 use zooid_node::conn::{ConnFlow, FlowAction};
-use zooid_node::internal::{CloseCause, RequestSource, report_end, set_close_cause};
-use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
+use zooid_node::{CloseCause, CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
 use zooid_proto::admin::CONTROL_WORD;
 use zooid_proto::filter::FilterError;
-use zooid_tree::internal::bytes_of;
 
 /// How long a closing connection waits for the client to accept more of the remaining output.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -181,10 +176,9 @@ async fn move_port(
                 .values()
                 .filter(|link| link.has_socket() && link.is_secure == is_secure);
             for link in on_port {
-                set_close_cause(
-                    link,
-                    CloseCause::server("the membership no longer lists its client port"),
-                );
+                link.set_close_cause(CloseCause::server(
+                    "the membership no longer lists its client port",
+                ));
                 link.disconnect();
             }
             tracing::info!(
@@ -279,7 +273,7 @@ async fn serve(
     };
     let ended = drive(&mut flow, &mut wire, &around).await;
     record_end(flow.conn(), server, &ended);
-    let watch_bytes = bytes_of(&shared.watches.lock(), flow.conn().link().id);
+    let watch_bytes = shared.watches.lock().bytes_of(flow.conn().link().id);
     while flow.conn().close_slice() {
         tokio::task::yield_now().await;
     }
@@ -346,13 +340,14 @@ fn record_end(conn: &Conn, server: &Server, ended: &io::Result<DisconnectReason>
         _ => None,
     };
     if let Some(reason) = reason {
-        set_close_cause(conn.link(), CloseCause::Server(reason.into()));
+        conn.link()
+            .set_close_cause(CloseCause::Server(reason.into()));
     }
     let closing = match ended {
         Ok(DisconnectReason::Closing(closing, _)) => Some(closing),
         _ => None,
     };
-    report_end(conn, closing, server.clock.now());
+    conn.report_end(closing, server.clock.now());
 }
 
 /// The context in which a connection runs.
@@ -466,7 +461,7 @@ async fn drive(
                         let expired = &server.shared.stats.events.sessionless_expired;
                         expired.fetch_add(1, Ordering::Relaxed);
                         let cause = CloseCause::server("the handshake was not completed in time");
-                        set_close_cause(flow.conn().link(), cause);
+                        flow.conn().link().set_close_cause(cause);
                         return Ok(DisconnectReason::Closed);
                     }
                 }

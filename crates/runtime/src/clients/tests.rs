@@ -7,7 +7,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use zooid_node::internal::Submission;
+use zooid_node::Submission;
 use zooid_node::link::{CompletedRequest, SESSION_OPENED};
 use zooid_node::sessions::Session;
 use zooid_proto::OpCode;

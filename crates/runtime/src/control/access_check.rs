@@ -5,9 +5,7 @@ use super::policy_view::{AclEntry, DenialView};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use zooid_node::internal::{
-    AccessExplanation, AclSource, assumed_identities, explain_access, subtree_acls,
-};
+use zooid_node::{AccessExplanation, AclSource, assumed_identities, explain_access};
 use zooid_proto::path;
 use zooid_proto::records::{Acl, perms};
 use zooid_proto::reserved::SYSTEM_SUBTREES;
@@ -122,7 +120,7 @@ impl Operation for CheckAccess {
         let unnamed =
             (operations.clone()).flat_map(|it| explain_access(shared, path, it.1, &[]).checks);
         let mut entries = Vec::from_iter(unnamed.flat_map(|check| check.acl));
-        let acls = subtree_acls(shared);
+        let acls = shared.subtree_acls();
         // An enforced rule that denies it hides the trial.
         let trial = acls.as_ref().and_then(|it| it.trial(path));
         entries.extend(trial.iter().flat_map(|rule| rule.acl.iter().cloned()));
@@ -199,7 +197,7 @@ impl Operation for ListDenials {
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<MemberDenials, String> {
-        let (acls, now_ms) = (subtree_acls(&server.shared), server.clock.now().mono_ms);
+        let (acls, now_ms) = (server.shared.subtree_acls(), server.clock.now().mono_ms);
         let (mut clients, mut requests) = (Vec::new(), 0);
         for rule in acls.iter().flat_map(|acls| acls.rules()) {
             let (total, recent) = rule.denied_clients();

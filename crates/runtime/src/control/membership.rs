@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use zooid_config::internal::highest_stored_id;
-use zooid_config::{Member, stored_membership_path};
+use zooid_config::{Member, highest_stored_id, stored_membership_path};
 
 use super::operation::{Caller, Operation};
 use crate::admin::member::members;
@@ -43,7 +42,7 @@ pub struct MembershipState {
     pub invited: BTreeMap<i64, String>,
     /// The highest server ID in the memberships that it has stored.
     #[serde(default)]
-    pub(crate) highest_id: Option<i64>,
+    pub highest_id: Option<i64>,
 }
 
 impl Operation for GetMembership {

@@ -29,7 +29,6 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use zooid_node::administrators::Credential;
-use zooid_node::internal::is_local_token;
 use zooid_proto::admin::{AdminSecret, CONTROL_GREETING};
 
 macro_rules! operations {
@@ -63,8 +62,8 @@ operations![
     reload::RevertReload,
     rule_preview::PreviewSubtreeAcls,
     zooid_health::ReportRequest,
-    zooid_health::internal::EndedSessions,
-    zooid_health::internal::ReadSessions,
+    zooid_health::EndedSessions,
+    zooid_health::ReadSessions,
     sessions::CloseSession,
     sessions::DisconnectSessions,
     sessions::ListSessions,
@@ -164,7 +163,7 @@ impl Request<'_> {
             );
         }
         // The credential may have been revoked while this member was down.
-        if detail.is_some() && !is_local_token(&self.credential) && self.server.awaits_data() {
+        if detail.is_some() && !self.credential.is_local_token() && self.server.awaits_data() {
             return reply(
                 "refused",
                 &"this member has yet to receive the ensemble's access rules: wait until it serves, or use --config on its host",

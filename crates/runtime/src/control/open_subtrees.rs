@@ -5,7 +5,7 @@ use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zooid_model::terminal::escape;
-use zooid_node::internal::{SubtreeAcls, subtree_acls};
+use zooid_node::SubtreeAcls;
 use zooid_proto::records::{Acl, perms};
 use zooid_proto::reserved::SYSTEM_SUBTREES;
 use zooid_tree::visit::TraversalStep;
@@ -73,7 +73,7 @@ impl Operation for OpenSubtrees {
         let shared = &server.shared;
         let generation = shared.generation();
         let mut scan = Scan::new(&shared.tree.read(), shared.settings().skip_acl);
-        scan.subtree_acls = subtree_acls(shared);
+        scan.subtree_acls = shared.subtree_acls();
         for _ in 0..MAX_LOCKS {
             tokio::task::yield_now().await;
             let tree = shared.tree.read();

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use zooid_node::internal::policy_state;
 
 /// How often a change is repeated if concurrent ones come first.
 pub(super) const MAX_ATTEMPTS: usize = 20;
@@ -75,7 +74,7 @@ impl Operation for CommitPolicy {
     }
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<Option<i64>, String> {
-        let state = policy_state(&server.shared);
+        let state = &server.shared.policy;
         // A commit applies its change to `current`, the last valid policy, so any commit of a reset restores that. If the member has
         // seen no valid policy since its start, `current` is empty, and the change must rebuild it from the copy in `dataDir`.
         let has_no_valid_policy = state.invalid().is_some() && !state.current().exists();
@@ -122,9 +121,7 @@ impl Operation for FinishReload {
         // `is_running` means that the server processes transactions: it is standalone, or has a leader. A member without a
         // leader does not wait: it gets the policy when it synchronises.
         let deadline = Instant::now() + REPLICATION_TIMEOUT;
-        while server.shared.is_running()
-            && policy_state(&server.shared).current().version < self.version
-        {
+        while server.shared.is_running() && server.shared.policy.current().version < self.version {
             if Instant::now() > deadline {
                 return Err(
                     "it lags behind the leader, and applies the change when it has caught up"

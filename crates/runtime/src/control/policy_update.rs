@@ -16,12 +16,11 @@ use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use zooid_config::internal::{ChangeSet, Policy, SubtreeAcl};
-use zooid_node::Settings;
+use zooid_config::{ChangeSet, Policy, SubtreeAcl};
 use zooid_node::acl::masked;
-use zooid_node::internal::{MAX_RULE_PATHS, policy_state, validate_rule, validate_rule_syntax};
+use zooid_node::{MAX_RULE_PATHS, Settings, validate_rule, validate_rule_syntax};
 use zooid_proto::records::{Acl, perms};
-use zooid_sasl::internal::{with_old_password, without_old_password};
+use zooid_sasl::{with_old_password, without_old_password};
 
 /// The paths that one entry of the audit log names.
 const MAX_AUDITED_PATHS: usize = 20;
@@ -282,7 +281,7 @@ fn user_lines(server: &Server, policy: &Policy, name: &str) -> Result<String, St
     // The summary caches where each user is defined, and `sources` has the member's password files and overrides. An embedding
     // program that cannot reload has neither, so every user is unknown there.
     let summary = server.access.read().clone().unwrap_or_default();
-    let sources = policy_state(&server.shared).sources();
+    let sources = server.shared.policy.sources();
     let is_jaas_user = (summary.users.get(name)).is_some_and(|source| source.is_in_jaas());
     if is_jaas_user {
         // The advice names the operator's password file. If there is none, it adds the step that configures one.
@@ -337,7 +336,7 @@ impl Operation for UpdatePolicy {
     }
 
     async fn run(self, server: &Arc<Server>, caller: &Caller) -> Result<i64, String> {
-        let state = policy_state(&server.shared);
+        let state = &server.shared.policy;
         for _ in 0..MAX_ATTEMPTS {
             if let Some(why) = state.invalid() {
                 return Err(explain_invalid(&why));

@@ -12,11 +12,11 @@ use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use zooid_config::internal::Lines;
-use zooid_node::internal::{LastDenial, SubtreeRule, password_id, policy_state, subtree_acls};
+use zooid_config::Lines;
+use zooid_node::{LastDenial, SubtreeRule};
 use zooid_proto::Jute;
 use zooid_proto::records::Acl;
-use zooid_sasl::internal::{Salt, has_old_password, old_password_ids, salt_of};
+use zooid_sasl::{Salt, has_old_password, old_password_ids, salt_of};
 
 /// Returns a [`PolicyView`]. A member that answers supports subtree ACLs, secret session passwords and old passwords.
 #[derive(Default, Serialize, Deserialize)]
@@ -124,10 +124,10 @@ impl Operation for DescribePolicy {
         // `refresh` reads a changed password file. Its error is ignored, because an embedding program that cannot reload must still
         // report its subtree ACLs. Such a server has no sources, and so no users or saved version.
         let _ = refresh(server).await;
-        let (shared, state) = (&server.shared, policy_state(&server.shared));
+        let (shared, state) = (&server.shared, &server.shared.policy);
         let (policy, sources) = (state.current(), state.sources());
         let users = (sources.as_ref()).map_or_else(Lines::new, |it| it.users(&policy));
-        let (acls, now_ms) = (subtree_acls(shared), server.clock.now().mono_ms);
+        let (acls, now_ms) = (shared.subtree_acls(), server.clock.now().mono_ms);
         // `acls` is an `Option`, which yields no rules if it is `None`.
         let rules = acls.iter().flat_map(|acls| acls.rules());
         Ok(PolicyView {
@@ -152,7 +152,7 @@ fn old_password_clients(server: &Server, users: &Lines) -> BTreeMap<String, Vec<
         let ids = old_password_ids(name, lines);
         let using = connections
             .iter()
-            .filter(|it| ids.contains(&password_id(it)));
+            .filter(|it| ids.contains(&it.password_id()));
         (name.clone(), using.map(|it| it.peer.to_string()).collect())
     });
     clients.collect()

@@ -11,7 +11,6 @@ use crate::settings::reload::{Edits, Plan, run_step};
 use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use zooid_node::internal::policy_state;
 
 /// Validates a reload and reports its effect.
 #[derive(Serialize, Deserialize)]
@@ -86,7 +85,7 @@ impl Operation for ApplyReload {
         // If this member is the last to get an edit, the policy adopts it before the command returns. Left to the background
         // task, the adoption could follow a script's next edit of the same line, and win over it as the later change.
         let summary = server.access.read().clone().unwrap_or_default();
-        let is_valid = policy_state(&server.shared).invalid().is_none();
+        let is_valid = server.shared.policy.invalid().is_none();
         // A commit needs a standalone server or a leader (`is_running`), and must not overwrite an invalid policy.
         let can_commit = server.shared.is_running() && is_valid;
         if !summary.pending_edits.is_empty() && can_commit {

@@ -10,12 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::task::yield_now;
 use zooid_model::id::HexId;
-use zooid_node::internal::{
-    ClientLosses, Holding, RuleChange, describe_client, explain_unmatchable, policy_state,
+use zooid_node::{
+    ClientLosses, ConnHandle, Holding, RuleChange, ServerState, describe_client,
+    explain_unmatchable,
 };
-use zooid_node::{ConnHandle, ServerState};
 use zooid_proto::records::Id;
-use zooid_tree::internal::watched_paths;
 
 /// Keeps a reply well below the size that a command accepts.
 const MAX_CLIENTS: usize = 10_000;
@@ -76,7 +75,7 @@ impl Operation for PreviewSubtreeAcls {
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<RulePreview, String> {
         let (shared, settings) = (&*server.shared, server.shared.settings());
-        let policy = policy_state(shared).current();
+        let policy = shared.policy.current();
         let (old, update) = (&policy.subtree_acls, self.update.as_ref());
         let new = update.map_or_else(|| old.clone(), |it| it.rules_after(old));
         let mut preview = RulePreview {
@@ -169,7 +168,7 @@ async fn add_holdings(
         }
         {
             let watches = shared.watches.lock();
-            let paths = watched_paths(&watches, link.id, start).take(HOLDINGS_PER_LOCK);
+            let paths = watches.paths_of(link.id, start).take(HOLDINGS_PER_LOCK);
             paths.for_each(|(path, is_recursive)| match is_recursive {
                 true => losses.add(Holding::RecursiveWatch, path),
                 false => losses.add(Holding::Watch, path),

@@ -4,7 +4,7 @@ use super::operation::{Caller, Operation};
 use crate::session_history::{read_ended, read_sessions};
 use crate::state::Server;
 use std::sync::Arc;
-use zooid_health::internal::{EndedSessions, MemberRecords, ReadSessions};
+use zooid_health::{EndedSessions, MemberRecords, ReadSessions};
 use zooid_model::id::HexId;
 
 impl Operation for ReadSessions {

@@ -11,9 +11,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_model::id::HexId;
-use zooid_node::ConnHandle;
-use zooid_node::internal::connection_users;
 use zooid_node::sessions::Session;
+use zooid_node::{ConnHandle, connection_users};
 
 /// The Java client pings after a third of its timeout, and may pause for two seconds before it reconnects.
 const MIN_MOVABLE_TIMEOUT_MS: i32 = 6000;

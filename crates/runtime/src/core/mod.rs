@@ -13,8 +13,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
-use zooid_node::internal::{RequestSink, Submission, disk_job, keep_guarded_nodes};
-use zooid_node::{ClockReading, ServerCore};
+use zooid_node::{ClockReading, ServerCore, Submission, disk_job};
 use zooid_zab::{DiskOp, DiskOpId};
 
 /// The maximum number of inputs processed before the core checks timers and submits transactions to
@@ -199,7 +198,7 @@ impl StateMachine for StandaloneEngine {
             return;
         }
         self.restoring = Some(done);
-        keep_guarded_nodes(&self.core, &mut state);
+        self.core.keep_guarded_nodes(&mut state);
         self.core.begin_restore(zxid);
         let install = DiskOp::InstallSnapshot { zxid };
         self.disk

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::time::{Duration, Instant};
 use zooid_node::ConnHandle;
-use zooid_node::internal::pending_events;
 
 /// Up to this many connections are woken at once, unless a herd is busy.
 const MAX_UNPACED: usize = 128;
@@ -37,7 +36,7 @@ impl WakeQueue {
         others.iter().for_each(|link| link.wake());
         let (busy, mut watchers): (Vec<_>, Vec<_>) = watchers
             .into_iter()
-            .partition(|it| pending_events(it) >= BUSY_EVENTS);
+            .partition(|it| it.pending_events() >= BUSY_EVENTS);
         match &mut *self.busy.lock() {
             Some(queued) => queued.extend(busy),
             None if busy.len() <= MAX_UNPACED => watchers.extend(busy),

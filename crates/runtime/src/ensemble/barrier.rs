@@ -1,7 +1,6 @@
 //! Lets a task outside the engine wait until the member has applied everything that its ensemble has committed.
 
 use tokio::sync::{mpsc, oneshot};
-use zooid_node::internal::{has_passed_barrier, request_barrier};
 use zooid_node::member::Member;
 
 /// Receives a value when the barrier completes, and is dropped if it cannot.
@@ -38,7 +37,7 @@ impl Barrier {
             .or_else(|| self.requests.try_recv().ok())
         {
             (self.in_flight, self.id) = (Some(request), self.id + 1);
-            request_barrier(member, self.id);
+            member.request_barrier(self.id);
         }
     }
 
@@ -46,7 +45,7 @@ impl Barrier {
     pub(super) fn answer(&mut self, member: &Member) {
         if let Some(request) = self
             .in_flight
-            .take_if(|_| has_passed_barrier(member, self.id))
+            .take_if(|_| member.has_passed_barrier(self.id))
         {
             let _ = request.send(());
         }

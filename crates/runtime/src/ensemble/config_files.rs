@@ -2,11 +2,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use zooid_config::internal::{
-    MembershipChoice, configured_membership, membership_file, read_stored_versions, void_marker,
-    void_versions,
+use zooid_config::{
+    Config, Membership, MembershipChoice, configured_membership, membership_file,
+    read_stored_versions, stored_membership_path, void_marker, void_versions,
+    with_dynamic_file_for,
 };
-use zooid_config::{Config, Membership, stored_membership_path, with_dynamic_file_for};
 use zooid_store::error::IoContext;
 use zooid_store::{FileSystem, StoreError};
 
@@ -263,7 +263,7 @@ fn is_rewritable(files: &dyn FileSystem, file: &Path) -> bool {
 }
 
 /// Writes a membership beside `base`, under its version, unless it is there already.
-pub(crate) fn write_membership(
+pub fn write_membership(
     files: &dyn FileSystem,
     base: &Path,
     members: &Membership,
@@ -282,7 +282,7 @@ pub(crate) fn write_membership(
 
 /// Renames the proposal and the selected versions beside `base`, except the file that is `named` by the
 /// configuration. The newest version decides and version 0 recognises an edit, so those two go last.
-pub(crate) fn retire(
+pub fn retire(
     files: &dyn FileSystem,
     base: &Path,
     label: &str,

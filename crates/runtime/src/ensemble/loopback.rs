@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use zooid_config::Membership;
 use zooid_proto::address;
-use zooid_proto::internal::is_loopback;
+use zooid_proto::address::is_loopback;
 use zooid_zab::Sid;
 
 use super::peer_auth::PeerHosts;

@@ -48,15 +48,11 @@ use warning_limiter::WarningLimiter;
 use watchdog::Watchdog;
 use zooid_config::{Config, EnsembleConfig, Membership};
 use zooid_node::disk::DiskJob;
-use zooid_node::internal::{
-    RequestSink, Submission, discard_snapshot, discarded_bytes, record_disk_progress, record_output,
-};
 use zooid_node::member::{Member, MemberOutput};
 use zooid_node::recover::CommittedLogTail;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
-use zooid_node::{ClockReading, ServerState, Settings};
+use zooid_node::{ClockReading, ServerState, Settings, Submission};
 use zooid_store::epochs::Epochs;
-use zooid_zab::internal::{is_stranded, is_sync_awaiting_disk, quorum_view};
 use zooid_zab::{
     ConnId, DataState, DiskOp, DiskOpId, Effect, Input, LearnerStatus, LogSyncPolicy, PeerSettings,
     Port, RecoveredPeerState, Role, Sid, SyncReport,
@@ -381,7 +377,7 @@ impl EnsembleEngine {
         };
         // Completions are cumulative, so no operation may overtake an append.
         self.flush_appends();
-        let discarded = incoming.as_ref().and_then(discarded_bytes);
+        let discarded = incoming.as_ref().and_then(|it| it.discarded_bytes());
         let Some((spool_bytes, content_bytes)) = discarded else {
             return self.disk.submit_job(job, incoming);
         };
@@ -410,9 +406,9 @@ impl EnsembleEngine {
         match incoming.take(bytes) {
             Ok(()) => {}
             // The transfer continues, because only its end shows how much space it needs.
-            Err(error) if discarded_bytes(incoming).is_some() => {
+            Err(error) if incoming.discarded_bytes().is_some() => {
                 tracing::warn!(error, "cannot spool the leader's snapshot");
-                discard_snapshot(&mut self.member);
+                self.member.discard_snapshot();
             }
             Err(what) => {
                 let what = format!("cannot read the leader's snapshot: {what}");
@@ -595,7 +591,7 @@ impl StateMachine for EnsembleEngine {
     }
 
     fn has_writes_in_flight(&self) -> bool {
-        zooid_node::internal::has_writes_in_flight(&self.member)
+        self.member.has_writes_in_flight()
     }
 
     fn next_turn_ms(&self, now: ClockReading) -> i64 {
@@ -636,10 +632,10 @@ impl EnsembleEngine {
         self.next_progress_ms = now.mono_ms + tick_ms / PROGRESS_SAMPLES_PER_TICK;
         for (&conn, link) in &self.links {
             let (sent, unsent) = link.output();
-            record_output(&mut self.member, conn, sent, unsent, now);
+            self.member.record_output(conn, sent, unsent, now);
         }
-        if is_sync_awaiting_disk(self.member.peer()) && self.disk.has_progressed() {
-            record_disk_progress(&mut self.member, now);
+        if self.member.peer().is_sync_awaiting_disk() && self.disk.has_progressed() {
+            self.member.record_disk_progress(now);
             self.execute_effects()?;
             self.flush_appends();
             self.links.values_mut().for_each(PeerConnHandle::flush);
@@ -825,7 +821,7 @@ impl EnsembleEngine {
                 self.log_reconnected(sid, Port::Election, now_ms);
             }
         }
-        let is_stranded = is_stranded(self.member.peer());
+        let is_stranded = self.member.peer().is_stranded();
         (self.status.hosts.is_stranded).store(is_stranded, Ordering::Relaxed);
         let status = self.member.peer().status();
         *self.status.hosts.notice.write() = MembershipNotice::of(self.member.peer(), status.sid);
@@ -847,7 +843,7 @@ impl EnsembleEngine {
         if seen.status.config_version != status.config_version {
             self.status.record_membership(&self.member.peer().config());
         }
-        let view = quorum_view(self.member.peer());
+        let view = self.member.peer().quorum_view();
         self.status.record_view(status.sid, view, now.wall_ms);
         if status.role == Role::Looking && seen.status.role != Role::Looking {
             seen.elections += 1;
@@ -878,7 +874,7 @@ mod tests {
             default.split(',').next().unwrap().parse().unwrap()
         };
         let config = Config::default_standalone();
-        let extensions = zooid_config::internal::parse_extensions(&config);
+        let extensions = config.parse_extensions();
         let purge = crate::storage::purge::period(&config, &extensions).unwrap();
         assert_eq!(documented(Key::PurgeInterval) * 3600, purge.as_secs());
         assert_eq!(documented(Key::CommitLogCount), HISTORY_ENTRIES as u64);

@@ -21,8 +21,7 @@ use tokio::time::timeout;
 use zooid_config::EnsembleConfig;
 use zooid_proto::vote::{ElectionAddress, InitialMessage};
 use zooid_sasl::principal::{Principal, member_host};
-use zooid_tls::Context;
-use zooid_tls::internal::{NameMismatch, accept_from_any_server};
+use zooid_tls::{Context, NameMismatch};
 use zooid_zab::{Peer, Port, Sid};
 
 /// The timeout for each of the TLS and SASL handshakes.
@@ -50,7 +49,7 @@ impl MembershipNotice {
         Some(MembershipNotice {
             sid,
             hello: peer.hello().to_vec(),
-            frame: zooid_zab::internal::membership_notice(peer)?,
+            frame: peer.membership_notice()?,
         })
     }
 }
@@ -154,7 +153,7 @@ impl PeerHosts {
     fn filter_for_any_server(&self, mismatch: &NameMismatch) -> Option<FilterFactory> {
         let (context, hosts, mismatch) = (self.tls.0.clone()?, self.admitted(), mismatch.clone());
         Some(Arc::new(move |_| {
-            accept_from_any_server(&context, &hosts, mismatch.clone())
+            context.accept_from_any_server(&hosts, mismatch.clone())
         }))
     }
 

@@ -9,10 +9,9 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
-use zooid_health::internal::Wait;
+use zooid_health::Wait;
 use zooid_proto::members::Membership;
-use zooid_zab::internal::QuorumView;
-use zooid_zab::{DataStatus, Port, Sid};
+use zooid_zab::{DataStatus, Port, QuorumView, Sid};
 
 /// The status of a member. The engine updates `data`, `membership` and `view` no later than `state`, so a reader
 /// that takes `state` first never pairs a role with older facts. That is also the lock order.

@@ -7,8 +7,7 @@
 use crate::tasks::inbox::DialError;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use zooid_zab::internal::LogLimiter;
-use zooid_zab::{Port, Sid};
+use zooid_zab::{LogLimiter, Port, Sid};
 
 /// How long attempts must fail before they are logged. Members that start together briefly find
 /// ports closed, and a Java leader opens its quorum port only after its election.

@@ -6,8 +6,7 @@
 use crate::net::foreign_protocols;
 use std::collections::BTreeMap;
 use zooid_proto::words::is_word;
-use zooid_zab::Sid;
-use zooid_zab::internal::LogLimiter;
+use zooid_zab::{LogLimiter, Sid};
 
 /// The minimum interval between lines about one member, or about all unknown peers.
 const LOG_INTERVAL_MS: i64 = 5_000;

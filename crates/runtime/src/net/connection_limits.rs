@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zooid_config::ClientLimits;
+use zooid_node::SessionEvent;
 use zooid_node::account::ClientUsage;
-use zooid_node::internal::{SessionEvent, client_usage, session_events};
 
 /// Counts and limits the connections on all client ports.
 pub struct ConnectionLimiter {
@@ -240,7 +240,7 @@ impl ConnectionLimiter {
 
     fn new_account(&self, server: &Server) -> Arc<ClientUsage> {
         let fixed = self.limits.clone().map(ClientUsage::new);
-        Arc::new(fixed.unwrap_or_else(|| client_usage(&server.shared)))
+        Arc::new(fixed.unwrap_or_else(|| ClientUsage::of_server(&server.shared)))
     }
 
     fn refuse(
@@ -255,7 +255,7 @@ impl ConnectionLimiter {
         if let Some(times) = self.refused.record(why, Instant::now()) {
             tracing::warn!(%address, limit, times, "{why}");
             let event = SessionEvent::AddressRefused(address, why, server.clock.now().wall_ms);
-            session_events(&server.shared).push(event);
+            server.shared.session_events.push(event);
         }
         None
     }

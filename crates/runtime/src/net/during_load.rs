@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use zooid_health::internal::{STARTING_QUERY, STARTING_REPLY};
+use zooid_health::{STARTING_QUERY, STARTING_REPLY};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Further connections wait in the kernel's backlog.

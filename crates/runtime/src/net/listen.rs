@@ -183,7 +183,7 @@ pub(crate) fn probe(host: Option<&str>, port: u16) -> io::Result<Vec<IpAddr>> {
 }
 
 /// Whether this machine has the address of `host`. It blocks for a DNS lookup.
-pub(crate) fn is_local(host: &str) -> bool {
+pub fn is_local(host: &str) -> bool {
     std::net::TcpListener::bind((resolvable(host), 0)).is_ok()
 }
 

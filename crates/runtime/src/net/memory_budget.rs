@@ -17,10 +17,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard, Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, Sleep, sleep_until};
-use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientLimits, Config, Extensions};
 use zooid_node::conn::ConnFlow;
-use zooid_node::internal::client_limits;
 use zooid_node::{Conn, ServerState};
 
 /// A request is large if it is still incomplete after this many bytes.
@@ -113,7 +111,7 @@ impl MemoryBudget {
             permits: parking_lot::Mutex::default(),
             stall_timeouts: Default::default(),
         };
-        budget.configure(config, &parse_extensions(config));
+        budget.configure(config, &config.parse_extensions());
         budget
     }
 
@@ -121,7 +119,9 @@ impl MemoryBudget {
     pub(crate) fn configure(&self, config: &Config, extensions: &Extensions) {
         let scaled = limits(config);
         let tree_memory = memory_limit::for_tree_and_watches(extensions);
-        client_limits(&self.shared).configure((config, extensions), &scaled, tree_memory);
+        self.shared
+            .client_limits
+            .configure((config, extensions), &scaled, tree_memory);
         let bytes = i64::try_from(scaled.all_bytes).unwrap_or(i64::MAX);
         let mut permits = self.permits.lock();
         let before =
@@ -150,7 +150,7 @@ impl MemoryBudget {
 
     /// It changes under the lock of `permits`, as `bytes` does.
     fn withheld(&self) -> &AtomicI64 {
-        &client_limits(&self.shared).withheld_bytes
+        &self.shared.client_limits.withheld_bytes
     }
 
     fn free(&self) -> &AtomicI64 {
@@ -505,7 +505,7 @@ mod tests {
         let mut resize = |bytes| {
             let limits = &mut config.settings.client_limits;
             (limits.all_bytes, limits.all_bytes_is_set) = (bytes, true);
-            room.configure(&config, &parse_extensions(&config));
+            room.configure(&config, &config.parse_extensions());
         };
         resize(8 << 20);
         let _output = room.hold(6 << 20);

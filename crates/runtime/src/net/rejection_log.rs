@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::time::Instant;
-use zooid_zab::internal::LogLimiter;
+use zooid_zab::LogLimiter;
 
 /// The minimum interval between log lines for the same reason.
 const LOG_INTERVAL_MS: i64 = 1000;

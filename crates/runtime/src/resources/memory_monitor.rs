@@ -5,13 +5,10 @@
 
 use crate::platform;
 use crate::resources::memory_limit::MEMORY_RELEASE;
-use crate::state::MeasuredMemory;
-use crate::state::Server;
+use crate::state::{MeasuredMemory, Server};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
-use zooid_node::internal::set_measured_memory;
-use zooid_tree::internal::{trim_tree, trim_watches};
 
 /// The next measurement comes before growth at this rate could use the free memory.
 const MAX_GROWTH_PER_MS: i64 = 2 << 20;
@@ -162,7 +159,9 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
     /// Updates the limits, and returns the free memory. Without a measurement they keep their values.
     fn check(&mut self, server: &Server) -> Option<i64> {
         if server.extensions().max_tree_bytes == Some(0) {
-            set_measured_memory(&server.shared, u64::MAX, u64::MAX, u64::MAX, false);
+            server
+                .shared
+                .set_measured_memory(u64::MAX, u64::MAX, u64::MAX, false);
             server.room.set_measured(i64::MAX, false);
             *server.memory.lock() = None;
             return Some(i64::MAX);
@@ -187,8 +186,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
             let [(_, budget), _] = server.room.sums();
             // TLS encrypts a copy.
             let copies = 1 + u64::from(server.config().clients_tls.is_some());
-            set_measured_memory(
-                &server.shared,
+            server.shared.set_measured_memory(
                 usage.tree_limit(),
                 usage.watch_limit(),
                 usage.reply_limit(budget) / copies,
@@ -226,8 +224,8 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
         if trims {
             let start = Instant::now();
             // Each call takes the lock again, so requests are served in between.
-            while trim_tree(&mut server.shared.tree.write()) {}
-            while trim_watches(&mut server.shared.watches.lock()) {}
+            while server.shared.tree.write().trim() {}
+            while server.shared.watches.lock().trim() {}
             self.next_trim = start + start.elapsed() * TRIM_BACKOFF_FACTOR;
             self.is_trim_due = false;
         }

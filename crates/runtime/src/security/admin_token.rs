@@ -15,7 +15,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use zooid_node::internal::{LocalToken, local_token, set_local_token};
+use zooid_node::LocalToken;
 use zooid_proto::admin::AdminSecret;
 
 /// The name of the token's file in `dataDir`.
@@ -58,7 +58,7 @@ impl AdminToken {
     ///
     /// # Errors
     /// As for [`AdminToken::read`].
-    pub(crate) fn read_current(data_dir: &Path) -> io::Result<AdminToken> {
+    pub fn read_current(data_dir: &Path) -> io::Result<AdminToken> {
         let (file, start) = (data_dir.join(TOKEN_FILE), Instant::now());
         let mut is_stale = false;
         loop {
@@ -160,7 +160,7 @@ pub(crate) fn publish(server: &Server) {
 /// here.
 pub(crate) async fn watch(server: Weak<Server>) {
     let check = |server: &Server| {
-        let token = || local_token(&server.shared.administrators);
+        let token = || server.shared.administrators.local_token();
         let is_changed = || token().is_some_and(|it| it.is_private().is_ok_and(|is| !is));
         if is_changed() {
             let _publishing = PUBLISHING.lock();
@@ -182,7 +182,7 @@ pub(crate) async fn watch(server: Weak<Server>) {
 fn replace(server: &Server) {
     let administrators = &server.shared.administrators;
     let file = server.dirs.data_dir().join(TOKEN_FILE);
-    let mut old = local_token(administrators);
+    let mut old = administrators.local_token();
     if old
         .take_if(|it| !it.is_private().unwrap_or(false))
         .is_some()
@@ -202,7 +202,7 @@ fn replace(server: &Server) {
             .local_secret
             .get_or_init(|| token.secret.clone());
     }
-    set_local_token(administrators, token.map(|it| Arc::new(it) as _));
+    administrators.set_local_token(token.map(|it| Arc::new(it) as _));
 }
 
 fn write(
@@ -248,7 +248,7 @@ fn write(
 
 pub(crate) fn remove(server: &Server) {
     let _publishing = PUBLISHING.lock();
-    set_local_token(&server.shared.administrators, None);
+    server.shared.administrators.set_local_token(None);
     let _ = fs::remove_file(server.dirs.data_dir().join(TOKEN_FILE));
 }
 

@@ -3,17 +3,14 @@
 
 use crate::state::error::StartError;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
-use zooid_config::internal::parse_extensions;
 use zooid_config::{ClientAuth, Config, Extensions, Member, StoreConfig, TlsConfig};
-use zooid_tls::internal::has_overdue_certificate;
 use zooid_tls::{CertificateDer, CertificateSummary, Context, Settings, StoreFile, TlsError};
-use zooid_zab::internal::LogLimiter;
+use zooid_zab::LogLimiter;
 
 /// How often the files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +52,7 @@ impl TlsContexts {
         let admin = config.admin.tls.as_ref();
         let client_trust = config.admin.client_trust.as_ref();
         let metrics = config.metrics_https().map(|(_, tls)| tls);
-        let extensions = parse_extensions(config);
+        let extensions = config.parse_extensions();
         Ok(TlsContexts {
             clients: clients
                 .map(|tls| clients_context(&extensions, tls))
@@ -81,7 +78,7 @@ impl TlsContexts {
         let Some(members) = config.ensemble.as_ref().and_then(|own| own.tls.as_ref()) else {
             return Ok(());
         };
-        let context = members_context(&parse_extensions(config), &members.tls)
+        let context = members_context(&config.parse_extensions(), &members.tls)
             .map_err(|error| error.to_string())?;
         let own = config.membership.as_ref().zip(config.my_id);
         verify_member(&context, own.and_then(|(all, id)| all.members.get(&id)))
@@ -198,7 +195,7 @@ impl TlsContexts {
             .contexts()
             .filter(|(_, context, _)| context.expires().is_some());
         with_keys
-            .map(|(of, context, _)| (of, has_overdue_certificate(context, now)))
+            .map(|(of, context, _)| (of, context.has_overdue_certificate(now)))
             .collect()
     }
 
@@ -418,7 +415,7 @@ pub fn tls_configs(config: &Config) -> Vec<(&'static str, TlsConfig)> {
     let mut all: Vec<_> = tls_ports(config)
         .map(|(name, tls)| (name, tls.clone()))
         .collect();
-    let extensions = parse_extensions(config);
+    let extensions = config.parse_extensions();
     let members = config.ensemble.as_ref().and_then(|own| own.tls.as_ref());
     if let Some((members, stores)) = members.zip(extensions.members_outbound) {
         all.push(("connections to members", stores.apply_to(&members.tls)));

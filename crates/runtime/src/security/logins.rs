@@ -8,14 +8,13 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use zooid_config::internal::{
-    MemberSources, Policy, logins_with, password_text_under, read_password_file,
+use zooid_config::{
+    AcceptedPeerCredentials, Config, MemberLogin, MemberSources, MembersSasl, Policy, SaslConfig,
+    password_text_under,
 };
-use zooid_config::{AcceptedPeerCredentials, Config, MemberLogin, MembersSasl, SaslConfig};
 use zooid_kerberos as kerberos;
 use zooid_node::auth::sasl::SaslAcceptorFactory;
-use zooid_node::internal::{PolicyState, policy_state};
-use zooid_node::{AuthRequest, AuthResult, ServerState};
+use zooid_node::{AuthRequest, AuthResult, PolicyState, ServerState};
 use zooid_sasl::principal::{PrincipalMapper, Rules, default_realm};
 use zooid_sasl::{Acceptor, AcceptorStep, PasswordAcceptor, SaslError, Service, Users};
 
@@ -89,7 +88,7 @@ pub(crate) fn unusable_member_keys(error: impl std::fmt::Display) -> StartError 
 
 /// Enables SASL if any credentials are configured, and watches their files until shutdown.
 pub fn start(config: &Config, shared: &ServerState) -> Result<(), StartError> {
-    let current = ActiveCredentials::read(&config.sasl, policy_state(shared));
+    let current = ActiveCredentials::read(&config.sasl, &shared.policy);
     let current = current.map_err(StartError::Logins)?;
     if !current.is_empty() {
         install(&config.sasl, current, shared);
@@ -101,7 +100,7 @@ fn install(sasl: &SaslConfig, current: ActiveCredentials, shared: &ServerState) 
     let logins = Arc::new(SaslProvider {
         config: Mutex::new(sasl.clone()),
         current: RwLock::new(current),
-        policy: policy_state(shared).clone(),
+        policy: shared.policy.clone(),
         names: Arc::new(names(sasl)),
     });
     let _ = shared.exchanges.set(logins.clone());
@@ -115,7 +114,7 @@ pub(crate) fn reload(config: &Config, shared: &ServerState) -> Result<(), String
     }
     match shared.exchanges.get() {
         Some(provider) => provider.reload(&config.sasl),
-        None => ActiveCredentials::read(&config.sasl, policy_state(shared))
+        None => ActiveCredentials::read(&config.sasl, &shared.policy)
             .map(|current| install(&config.sasl, current, shared)),
     }
 }
@@ -152,10 +151,20 @@ impl ActiveCredentials {
             Some(sources) => (state.current(), Passwords::Member(sources)),
             None => (
                 state.current(),
-                Passwords::File(read_password_file(sasl)?.map(Arc::from)),
+                Passwords::File(
+                    sasl.read_password_file()
+                        .map_err(|error| error.to_string())?
+                        .map(Arc::from),
+                ),
             ),
         };
-        let found = logins_with(sasl, passwords.text(&policy).as_deref(), random())?;
+        let found = sasl
+            .logins_with(
+                passwords.text(&policy).as_deref(),
+                &Default::default(),
+                random(),
+            )
+            .map_err(|error| error.to_string())?;
         let open = |login| kerberos::Service::open_with_replay_cache(login, &sasl.replay_cache);
         let service = found.kerberos.as_ref().map(open);
         Ok(ActiveCredentials {
@@ -203,11 +212,13 @@ impl SaslProvider {
                 .policy
                 .sources()
                 .map_or(new.passwords, Passwords::Member);
-            let found = logins_with(
-                &config,
-                new.passwords.text(&new.policy).as_deref(),
-                random(),
-            )?;
+            let found = config
+                .logins_with(
+                    new.passwords.text(&new.policy).as_deref(),
+                    &Default::default(),
+                    random(),
+                )
+                .map_err(|error| error.to_string())?;
             new.users = found.users.map(Arc::new);
             *self.current.write() = new;
         }

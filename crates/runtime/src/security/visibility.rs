@@ -12,8 +12,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use zooid_node::acl::allows;
 use zooid_node::auth::SUPER;
-use zooid_node::internal::{SubtreeAcls, subtree_acls};
-use zooid_node::{ServerState, Settings};
+use zooid_node::{ServerState, Settings, SubtreeAcls};
 use zooid_proto::records::{Acl, Id, perms};
 use zooid_tree::{NodeRef, Tree};
 
@@ -64,15 +63,16 @@ impl<'a> ReadPermissions<'a> {
     }
 
     /// Like [`ReadPermissions::new`], with the settings and the subtree ACLs of a running server.
-    pub(crate) fn on(shared: &'a ServerState, ids: &'a [Id<'static>]) -> ReadPermissions<'a> {
+    pub fn on(shared: &'a ServerState, ids: &'a [Id<'static>]) -> ReadPermissions<'a> {
         let is_exempt = ids.iter().any(|id| id.scheme() == SUPER);
         ReadPermissions {
-            subtree_acls: subtree_acls(shared).filter(|_| !is_exempt),
+            subtree_acls: shared.subtree_acls().filter(|_| !is_exempt),
             ..ReadPermissions::new(shared.settings(), ids)
         }
     }
 
-    pub(crate) fn has_subtree_acls(&self) -> bool {
+    /// Whether any subtree ACL applies to the caller.
+    pub fn has_subtree_acls(&self) -> bool {
         self.subtree_acls.is_some()
     }
 
@@ -82,7 +82,7 @@ impl<'a> ReadPermissions<'a> {
     }
 
     /// Whether the subtree ACLs let the caller read `path`, and list every node from `top` down to it.
-    pub(crate) fn may_reach(&self, top: &str, path: &str) -> bool {
+    pub fn may_reach(&self, top: &str, path: &str) -> bool {
         let acls = self.subtree_acls.as_ref();
         acls.is_none_or(|acls| acls.may_reach(self.settings, top, path, &self.ids))
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zooid_health::internal::{MemberEvent, MemberEventKind};
+use zooid_health::{MemberEvent, MemberEventKind};
 use zooid_node::ClockReading;
 
 /// The time between two samples.

@@ -194,7 +194,7 @@ mod tests {
         let lines = lines(&HistoryFiles::new(dir.path(), Some(2), MAX_FILE_BYTES));
         assert_eq!(lines.len(), 12);
         for line in lines {
-            let record: zooid_health::internal::Record = serde_json::from_str(&line).unwrap();
+            let record: zooid_health::Record = serde_json::from_str(&line).unwrap();
             assert_eq!(serde_json::to_string(&record).unwrap(), line);
         }
     }

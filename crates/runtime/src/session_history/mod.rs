@@ -13,12 +13,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
-use zooid_health::internal::{
+use zooid_health::{
     EndedSessions, MAX_SESSIONS, MemberEvent, MemberEventKind, MemberRecords, find_ended,
     find_sessions,
 };
 use zooid_model::id::HexId;
-use zooid_node::internal::{SessionEnd, SessionEvent, session_events};
+use zooid_node::{SessionEnd, SessionEvent};
 
 /// How often the member samples its own state and writes its records. A crash loses those of this interval.
 const INTERVAL: Duration = Duration::from_millis(SAMPLE_INTERVAL_MS.unsigned_abs());
@@ -38,7 +38,7 @@ pub(crate) struct SessionHistory {
 
 /// Starts recording. Call it before the first client connects.
 pub(crate) fn start(server: &Arc<Server>) {
-    session_events(&server.shared).take();
+    server.shared.session_events.take();
     let history = SessionHistory {
         availability: Availability::new(server.clock.now()).into(),
         recorder: Arc::new(Recorder::new(server).into()),
@@ -82,7 +82,7 @@ impl SessionHistory {
     }
 
     fn has_news(&self, server: &Server) -> bool {
-        self.availability.lock().has_events() || !session_events(&server.shared).is_empty()
+        self.availability.lock().has_events() || !server.shared.session_events.is_empty()
     }
 }
 
@@ -168,5 +168,8 @@ pub(crate) async fn read_ended(
 pub fn record_close(server: &Server, session: i64, administrator: String) {
     let end = SessionEnd::ClosedByAdministrator(Some(administrator));
     let time_ms = server.clock.now().wall_ms;
-    session_events(&server.shared).push(SessionEvent::Ended(session, end, time_ms));
+    server
+        .shared
+        .session_events
+        .push(SessionEvent::Ended(session, end, time_ms));
 }

@@ -5,15 +5,13 @@ use crate::state::Server;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
-use zooid_health::internal::{
+use zooid_health::{
     ConnectionEnd, ConnectionRecord, EndCause, EndRecord, MemberEvent, MemberEventKind, Record,
     RecordSource, SessionEndKind,
 };
 use zooid_model::id::{HexId, parse_id};
 use zooid_node::capacity::Resource;
-use zooid_node::internal::{
-    CloseCause, ConnectionSummary, SessionEnd, SessionEvent, session_events,
-};
+use zooid_node::{CloseCause, ConnectionSummary, SessionEnd, SessionEvent};
 
 /// The records that are kept in memory while they cannot be written.
 const MAX_UNWRITTEN_BYTES: usize = 1 << 20;
@@ -59,7 +57,7 @@ impl Recorder {
             return;
         }
         let now_ms = server.clock.now().wall_ms;
-        let queued = session_events(&server.shared).take();
+        let queued = server.shared.session_events.take();
         let from_ms = std::mem::replace(&mut self.taken_ms, now_ms);
         events
             .into_iter()

@@ -17,9 +17,8 @@ use crate::settings::reload::commit::{CommitResult, PolicyChange};
 use crate::settings::reload::summary::{AccessSummary, USERS};
 use crate::state::Server;
 use std::collections::BTreeMap;
-use zooid_config::internal::{ChangeSet, Policy, is_access_setting};
-use zooid_health::internal::{AccessReport, access_of};
-use zooid_node::internal::policy_state;
+use zooid_config::{ChangeSet, Policy, is_access_setting};
+use zooid_health::AccessReport;
 
 /// The result of one attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +33,7 @@ pub(crate) enum Adoption {
 
 /// Asks the other members for their local changes, and commits to the policy those that all members have.
 pub(crate) async fn adopt(server: &Server, summary: &AccessSummary) -> Adoption {
-    let policy = policy_state(&server.shared).current();
+    let policy = server.shared.policy.current();
     if !has_changes(summary) {
         return Adoption::Decided;
     }
@@ -105,7 +104,7 @@ async fn retain_common(server: &Server, own: &mut AccessReport) -> bool {
     let mut all_answered = true;
     for id in cluster::membership(server).members.into_keys() {
         let report = survey.reports().find(|(_, it)| it.id == Some(id));
-        match report.and_then(|(_, it)| access_of(it)) {
+        match report.and_then(|(_, it)| it.access.as_ref()) {
             Some(other) if other.version == own.version => {
                 (own.local_changes).retain(|key, it| other.local_changes.get(key) == Some(it));
                 own.held_lines.retain(|key, line| {

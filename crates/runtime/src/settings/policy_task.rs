@@ -12,6 +12,7 @@ use crate::admin::cluster;
 use crate::security::certificates::leave_no_core_dumps;
 use crate::security::file_modes::restrict_data;
 use crate::settings::adoption::{Adoption, adopt, has_changes};
+use crate::settings::reload::Reloader;
 use crate::settings::reload::summary::AccessSummary;
 use crate::settings::reload::{refresh, refresh_blocking};
 use crate::settings::session_passwords;
@@ -20,11 +21,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
-use zooid_config::OVERRIDES_FILE;
-use zooid_config::internal::{Policy, parse_extensions, secret_passwords};
+use zooid_config::ActiveValues;
+use zooid_config::{OVERRIDES_FILE, Policy};
 use zooid_health::Leadership;
 use zooid_node::ConnWaker;
-use zooid_node::internal::{policy_state, wants_secret_passwords};
 
 /// How soon a member notices a leader or a changed file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ const MAX_ADOPTION_ATTEMPTS: u32 = 8;
 
 /// Puts the policy into effect, and starts the task that follows it. Until this call, a server whose tree has a policy is closed.
 pub(crate) fn start(server: &Arc<Server>) {
-    let state = policy_state(&server.shared);
+    let state = &server.shared.policy;
     let can_reload = refresh_blocking(server).is_ok();
     if !can_reload {
         let config = server.config();
@@ -47,7 +47,7 @@ pub(crate) fn start(server: &Arc<Server>) {
         };
         // The server is closed whenever the policy has later access rules than these overrides.
         state.rely_on_files(&server.shared, overrides);
-        if secret_passwords(&parse_extensions(config)) == Some(true) {
+        if config.parse_extensions().secret_passwords == Some(true) {
             tracing::warn!(
                 "session.secretPasswords has no effect in a program that does not support reloading"
             );
@@ -142,7 +142,7 @@ impl AdoptionSchedule {
 impl PolicyFollower {
     /// Reports and saves the current policy, and then commits what this member has to add to it.
     async fn follow(&mut self, server: &Arc<Server>) {
-        let (shared, state) = (&server.shared, policy_state(&server.shared));
+        let (shared, state) = (&server.shared, &server.shared.policy);
         let policy = state.current();
         self.log_changes(server, &policy);
         self.protect_secrets(server, &policy);
@@ -171,7 +171,7 @@ impl PolicyFollower {
 
     /// Logs each new fault and each new version of the policy once.
     fn log_changes(&mut self, server: &Server, policy: &Policy) {
-        let state = policy_state(&server.shared);
+        let state = &server.shared.policy;
         // Either the stored policy is invalid, or it conflicts with this member's configuration.
         let fault = state.invalid().or(state.conflict());
         if fault != self.fault
@@ -191,7 +191,7 @@ impl PolicyFollower {
 
     /// Keeps the policy's hashes and its secret out of core dumps and of data files that others can read.
     fn protect_secrets(&mut self, server: &Server, policy: &Policy) {
-        let has_secrets = policy.has_hashes() || wants_secret_passwords(&server.shared);
+        let has_secrets = policy.has_hashes() || server.shared.password_state().is_enabled();
         // A repair of damaged data replaces the tree, and may preserve the old files in a new directory. The permissions are therefore
         // restricted again whenever the tree is replaced, or the server starts or stops running.
         let tree_state = Some((server.shared.generation(), server.shared.is_running()));
@@ -249,6 +249,12 @@ fn announce(server: &Server, policy: &Policy, known: i64) {
     {
         tracing::warn!("the backup has password hashes, and is not encrypted: set backup.keyFile");
     }
+}
+
+/// Allows reloading a server whose configuration was loaded together with `values`.
+pub fn enable_reload(server: &Arc<Server>, values: ActiveValues) {
+    *server.reloader.lock() = Some(Reloader::new(values));
+    start(server);
 }
 
 #[cfg(test)]

@@ -11,13 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
-use zooid_config::internal::PasswordMode;
-use zooid_health::internal::{PasswordReport, access_of};
-use zooid_health::{Leadership, ServerImplementation};
-use zooid_node::ServerState;
-use zooid_node::internal::{
-    MemberSupport, PasswordSetting, PasswordState, is_unused, password_state, policy_state,
-    secret_sessions, set_password_support, waive_session_secret,
+use zooid_config::PasswordMode;
+use zooid_health::{Leadership, PasswordReport, ServerImplementation};
+use zooid_node::{
+    MemberSupport, PasswordSetting, PasswordState, ServerState, is_unused, set_password_support,
+    waive_session_secret,
 };
 
 /// How soon a member notices a leader or an ended session. It is also the first delay of a retry.
@@ -132,10 +130,10 @@ async fn run(server: Weak<Server>, changed: Arc<Notify>) {
 async fn advance(server: &Server, current: &mut Option<Attempts>) {
     let shared = &server.shared;
     // The version is read first, so that a commit conflicts if the goal comes from an outdated policy.
-    let version = policy_state(shared).current().version;
+    let version = shared.policy.current().version;
     let is_new = version == 0 && has_had_no_client(shared);
-    let Some(goal) = Goal::of(password_state(shared), is_new, || {
-        secret_sessions(shared) > 0
+    let Some(goal) = Goal::of(shared.password_state(), is_new, || {
+        shared.secret_sessions() > 0
     }) else {
         *current = None;
         return;
@@ -241,7 +239,7 @@ impl Attempts {
 
     async fn commit(&self, server: &Server, mode: PasswordMode) -> Outcome {
         // Only the operator replaces an invalid policy, with `zooid reload --reset-policy`.
-        if policy_state(&server.shared).invalid().is_some() {
+        if server.shared.policy.invalid().is_some() {
             return Outcome::Retry;
         }
         let change = PolicyChange::of_password_mode(mode);
@@ -255,7 +253,7 @@ impl Attempts {
             Err(why) => (why, Outcome::Retry),
         };
         // Nothing depends on the end of `Public` if no secret session is left, as after a rollback to Java.
-        let is_cleanup = password_state(&server.shared).mode == PasswordMode::Public;
+        let is_cleanup = server.shared.password_state().mode == PasswordMode::Public;
         if self.delay == CHECK_INTERVAL && !is_cleanup {
             tracing::error!(
                 why,
@@ -281,7 +279,7 @@ async fn ask_others(server: &Server) -> Vec<Answer> {
     let java_members = java_members(server);
     let answer = |id| {
         if let Some((_, report)) = survey.reports().find(|(_, it)| it.id == Some(id)) {
-            let passwords = access_of(report).and_then(|it| it.passwords);
+            let passwords = report.access.as_ref().and_then(|it| it.passwords);
             return Answer::Supported(passwords.unwrap_or_default());
         }
         let answers_as_java = (survey.serving())

@@ -5,7 +5,6 @@ use crate::ensemble::config_files::ConfigFiles;
 use std::hash::{BuildHasher, RandomState};
 use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
-use zooid_config::internal::autocreates_with_all_voters;
 use zooid_node::disk::SnapshotFormat;
 use zooid_node::startup::{Redundancy, StartupOptions};
 use zooid_proto::members::Role;
@@ -40,7 +39,7 @@ pub fn recover_options(config: &Config) -> RecoverOptions {
         trust_empty: config.snapshot.trust_empty,
         // With Zooid's `db.autocreate=all-voters`, an ensemble may start empty if all voters take part, so recovery must accept empty
         // directories. `db_autocreate` is false for that value, as Java reads it.
-        autocreate: config.db_autocreate || autocreates_with_all_voters(config),
+        autocreate: config.db_autocreate || config.parse_extensions().autocreates_with_all_voters,
         // The largest length that the log format can express, so recovery does not depend on the current `jute.maxbuffer`.
         max_payload: i32::MAX as usize,
         // How much of the log's end a power failure may have left unwritten. With `forceSync=no`, there is no bound.

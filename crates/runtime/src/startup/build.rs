@@ -1,6 +1,5 @@
 //! The second step of startup: creates the server's components and spawns their tasks and threads.
 
-use crate::clients;
 use crate::core::StandaloneEngine;
 use crate::ensemble::listeners::{BoundPorts, MemberListeners};
 use crate::ensemble::peer_auth::PeerAuthenticator;
@@ -13,16 +12,15 @@ use crate::net::memory_budget::MemoryBudget;
 use crate::security::logins;
 use crate::settings::storage_options::{config_files, snapshot_format};
 use crate::startup::open::{OpenedStorage, StartupContext};
-use crate::state::Server;
-use crate::state::SnapshotTransferMetrics;
 use crate::state::error::StartError;
+use crate::state::{Server, SnapshotTransferMetrics};
 use crate::storage::disk::{self, ConfigWriterFn, DiskStats, DiskThread};
 use crate::storage::reclaim::{SpaceReclaimer, evict_preserved};
 use crate::storage::snapshots::Snapshotter;
 use crate::storage::{purge, space};
 use crate::tasks::inbox::{CoreMessage, MemberInput};
 use crate::tasks::priority;
-use crate::{backup, platform};
+use crate::{backup, clients, platform};
 use parking_lot::RwLock;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -32,9 +30,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use zooid_backup::lineage::Lineage;
-use zooid_config::internal::configured_membership;
-use zooid_config::internal::parse_extensions;
-use zooid_config::{ClientAddress, EnsembleConfig, Extensions, MetricsProvider};
+use zooid_config::{
+    ClientAddress, EnsembleConfig, Extensions, MetricsProvider, configured_membership,
+};
 use zooid_node::capacity::Level;
 use zooid_node::disk::{Disk, load_epochs};
 use zooid_node::log::{Log, SnapshotPolicy};
@@ -43,9 +41,6 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
-use zooid_zab::internal::{
-    set_configured_line, set_has_hidden_data, set_host_check, set_stored_membership,
-};
 use zooid_zab::{DiskOp, Peer, PeerOptions};
 
 /// A server that logs fewer batches than this writes no zeros ahead of its log.
@@ -83,7 +78,7 @@ pub(crate) fn build(
     ports: ReservedPorts,
 ) -> Result<(AssembledServer, oneshot::Sender<()>), StartError> {
     let (pause, resumed) = oneshot::channel();
-    let extensions = parse_extensions(&setup.config);
+    let extensions = setup.config.parse_extensions();
     let backlog = setup.config.client_port_listen_backlog;
     let (client, secure) = (
         ports.clients.listen(backlog)?,
@@ -108,8 +103,7 @@ pub(crate) fn build(
     }
     spawn_maintenance_tasks(&setup, &extensions, &snapshots, &member_inbox);
     (shared.capacity).set_max_tree_bytes(crate::resources::memory_limit::for_tree(&extensions));
-    zooid_node::internal::leader_priority(&shared)
-        .set(zooid_config::internal::leader_priority(&extensions));
+    shared.leader_priority.set(extensions.leader_priority);
     logins::start(&setup.config, &shared)?;
     let clock = setup.clock;
     (shared.stats.stages).set_clock(Box::new(move || clock.micros()));
@@ -320,7 +314,7 @@ impl CoreDependencies<'_> {
             net.entrance.hosts.follow(hosts);
         }
         let base = zooid_config::stored_membership_path(config.file.as_deref(), &config.data_dir);
-        let stored = zooid_config::internal::stored_members(&base).into_iter();
+        let stored = zooid_config::stored_members(&base).into_iter();
         let former = stored
             .filter(|it| it.id != member.sid)
             .flat_map(|it| it.addresses);
@@ -360,14 +354,11 @@ impl CoreDependencies<'_> {
         options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
         let line = configured_membership(config).0.members.remove(&member.sid);
-        set_configured_line(&mut options, line);
-        set_has_hidden_data(
-            &mut options,
-            crate::storage::nested_database::explain(config, dirs).is_some(),
-        );
-        set_host_check(&mut options, crate::net::listen::is_local);
+        options.configured_line = line;
+        options.has_hidden_data = crate::storage::nested_database::explain(config, dirs).is_some();
+        options.is_local = Some(crate::net::listen::is_local);
         if let Some(stored) = stored {
-            set_stored_membership(&mut options, stored.to_string());
+            options.stored_membership = Some(stored.to_string());
         }
         self.shared.storage.configure(&mut options);
         // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
@@ -379,10 +370,10 @@ impl CoreDependencies<'_> {
         let max_busy = Duration::from_millis(boot.params.tick_ms * boot.params.sync_limit);
         let (membership, now) = (boot.config.clone(), clock.now());
         let mut peer = Peer::with_options(boot, &options, now.mono_ms as u64);
-        let is_offered = zooid_config::internal::conditional_commit(extensions);
-        zooid_zab::internal::set_conditional_commit(&mut peer, is_offered);
-        let last_counter = zooid_config::internal::last_counter(extensions);
-        zooid_zab::internal::set_last_counter(&mut peer, last_counter);
+        let is_offered = extensions.conditional_commit;
+        peer.set_conditional_commit(is_offered);
+        let last_counter = extensions.last_counter;
+        peer.set_last_counter(last_counter);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
         let seen = runner.status.clone();

@@ -9,7 +9,6 @@ pub mod joining;
 pub mod open;
 pub mod run;
 pub(crate) mod stateful_set;
-#[cfg(feature = "internal")]
-pub(crate) mod test_settings;
+pub mod test_settings;
 pub(crate) mod used_invitation;
 mod wait_monitor;

@@ -14,9 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zooid_backup::lineage::Lineage;
 use zooid_config::Config;
-use zooid_config::internal::{autocreates_with_all_voters, parse_extensions};
 use zooid_node::ServerState;
-use zooid_node::internal::await_all_voters;
 use zooid_node::recover::{CommittedLogTail, RecoveryProgress};
 use zooid_node::startup::{self, Damage, OpenedData, StartupError};
 use zooid_store::layout::DirLocks;
@@ -68,7 +66,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         ..
     } = setup;
     load_trees_in_parallel();
-    let extensions = parse_extensions(config);
+    let extensions = config.parse_extensions();
     // Everything below assumes that no other process writes to the directories.
     let locks = lock(dirs, &**files, config.datadir_autocreate)?;
     if let Some(why) = space::explain_full(dirs) {
@@ -82,7 +80,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     let (locks, opened, loaded_at_ms) = read(setup, locks).await?;
     let (shared, recovered) = (opened.shared, opened.recovered);
     if needs_all_voters {
-        await_all_voters(&shared);
+        shared.storage.await_all_voters();
     }
     if let Some(zone) = extensions.availability_zone {
         shared.availability_zone.get_or_init(|| zone);
@@ -163,7 +161,7 @@ pub(crate) fn unused_restore_epoch(
 
 /// The file that keeps a member that was reset from founding an ensemble while a voter is absent. It is
 /// among the snapshots, so a script that removes `version-2` starts afresh as it does with Java.
-pub(crate) fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
+pub fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
     dirs.snap_dir().join("zooid-was-reset")
 }
 
@@ -171,7 +169,9 @@ pub(crate) fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
 fn founding_needs_all_voters(setup: &StartupContext) -> bool {
     let (files, dirs) = (&setup.files, &setup.dirs);
     let was_reset = !matches!(files.stat(&reset_marker(dirs)), Ok(None));
-    was_reset || autocreates_with_all_voters(&setup.config) && !is_declared_new(&**files, dirs)
+    was_reset
+        || setup.config.parse_extensions().autocreates_with_all_voters
+            && !is_declared_new(&**files, dirs)
 }
 
 /// Converts an error of startup, and adds the operator's options if the data is damaged.
@@ -359,4 +359,19 @@ fn log_recovery(opened: &OpenedData, took: Duration) {
              `initialize` in dataDir and restart"
         );
     }
+}
+
+/// Explains that a subdirectory has the database which the configured directories are missing, if one does.
+pub fn explain_nested_database(config: &Config) -> Option<String> {
+    crate::storage::nested_database::explain(
+        config,
+        &crate::settings::storage_options::directories(config),
+    )
+}
+
+/// Whether the configured directories have a snapshot or a log.
+pub fn has_data(config: &Config) -> Result<bool, StoreError> {
+    crate::storage::nested_database::has_data(&crate::settings::storage_options::directories(
+        config,
+    ))
 }

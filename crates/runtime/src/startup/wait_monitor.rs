@@ -11,12 +11,8 @@ use crate::tasks::inbox::DialError;
 use std::collections::BTreeSet;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
-use zooid_config::internal::{
-    MembershipChoice, autocreates_with_all_voters, configured_membership,
-};
-use zooid_config::{Membership, Role};
-use zooid_health::internal::{SENDS_NO_VOTE, Wait, WaitFacts, WaitReason};
-use zooid_node::internal::awaits_all_voters;
+use zooid_config::{Membership, MembershipChoice, Role, configured_membership};
+use zooid_health::{SENDS_NO_VOTE, Wait, WaitFacts, WaitReason};
 use zooid_zab::{DataState, Port, Sid, is_quorum};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -78,8 +74,8 @@ impl Outage {
                     .and_then(|it| Some(std::path::absolute(it).ok()?.to_str()?.to_owned())),
                 has_nested_database: nested_database::explain(config, &server.dirs).is_some(),
                 loopback,
-                needs_all_voters: autocreates_with_all_voters(config)
-                    && awaits_all_voters(&server.shared),
+                needs_all_voters: config.parse_extensions().autocreates_with_all_voters
+                    && server.shared.storage.awaits_all_voters(),
                 was_reset: reset_marker(&server.dirs).exists(),
                 is_uninitialised: is_uninitialised(server),
                 ..WaitFacts::default()

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use zooid_backup::internal::continuous::ArchiverStatus;
+use zooid_backup::continuous::ArchiverStatus;
 use zooid_backup::{BackupError, Timeline};
-use zooid_health::internal::BackupReport;
+use zooid_health::BackupReport;
 use zooid_node::{ClockReading, ServerState, feed};
 
 /// The backup's progress and its counters since startup.
@@ -132,7 +132,7 @@ impl BackupMetrics {
                         cause.kind()
                     )
                 }
-                _ => zooid_health::internal::HIDDEN_BACKUP_ERROR.to_owned(),
+                _ => zooid_health::HIDDEN_BACKUP_ERROR.to_owned(),
             }),
         }
     }

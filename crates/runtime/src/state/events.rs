@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use zooid_model::api::members::ServerEvent;
-use zooid_node::internal::policy_state;
 use zooid_proto::members::{Membership, Role};
 
 use crate::settings::reload::summary::USERS;
@@ -71,7 +70,7 @@ pub(crate) async fn sample(server: Weak<Server>) {
             membership = new;
         }
         // Without a leader, the policy may be uncommitted. Its versions are times, also from before the start.
-        let policy = (server.shared.is_running()).then(|| policy_state(&server.shared).current());
+        let policy = (server.shared.is_running()).then(|| server.shared.policy.current());
         if let Some(policy) = policy.filter(|it| it.version != policy_version) {
             for (key, entry) in &policy.settings {
                 log.record(entry.version, "setting_changed", key);

@@ -17,7 +17,9 @@ use crate::net::handshakes::TlsHandshakeTracker;
 use crate::net::memory_budget::MemoryBudget;
 use crate::platform::clock::Clock;
 use crate::security::certificates::TlsContexts;
+use crate::security::open_streams::OpenStream;
 use crate::security::open_streams::OpenStreams;
+use crate::security::open_streams::StreamRegistration;
 use crate::session_history::SessionHistory;
 use crate::settings::reload::Reloader;
 use crate::settings::reload::summary::AccessSummary;
@@ -27,6 +29,7 @@ use crate::state::subtree_sizes::SubtreeSizes;
 use crate::storage::disk::DiskStats;
 use crate::storage::snapshots::Snapshotter;
 use crate::tasks::inbox::CoreMessage;
+use crate::tasks::inbox::RestoreRequest;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,8 +38,8 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::UnboundedSender;
 use zooid_config::{Config, Extensions};
 use zooid_health::Leadership;
-use zooid_node::internal::{Submission, has_synchronised};
-use zooid_node::{ClockReading, ServerState};
+use zooid_node::{ClockReading, ServerState, Submission};
+use zooid_proto::records::Id;
 use zooid_store::DataDirs;
 use zooid_zab::{ConnId, DataStatus};
 
@@ -216,8 +219,8 @@ impl Server {
     }
 
     /// Whether the member has not synchronised since it started, and so may have missed any change of the access rules.
-    pub(crate) fn awaits_data(&self) -> bool {
-        self.member().is_some() && !has_synchronised(&self.shared)
+    pub fn awaits_data(&self) -> bool {
+        self.member().is_some() && !self.shared.has_synchronised()
     }
 
     /// Waits briefly if this member has just resumed from a stall. Until it has read its connections, its status
@@ -235,7 +238,7 @@ impl Server {
 
     /// Moves the requests of one connection to the core. A core that has exited drops them.
     #[inline]
-    pub(crate) fn submit(&self, requests: &mut Vec<Submission>) {
+    pub fn submit(&self, requests: &mut Vec<Submission>) {
         if !requests.is_empty() {
             let message = CoreMessage::Submit(std::mem::take(requests));
             let _ = self.core.send(message);
@@ -266,5 +269,38 @@ impl Server {
     /// is already queued. Only the member's role shows whether the request has succeeded.
     pub fn change_leadership(&self, request: LeadershipRequest) -> bool {
         (self.member()).is_some_and(|member| member.leadership.try_send(request).is_ok())
+    }
+
+    /// Asks the core to replace its state. If it cannot, it drops [`RestoreRequest::done`].
+    pub fn restore(&self, request: RestoreRequest) {
+        let _ = self.core.send(CoreMessage::Restore(request));
+    }
+
+    /// Whether the core has stopped.
+    pub fn has_core_exited(&self) -> bool {
+        self.core.is_closed()
+    }
+
+    /// Whether this server is a member of an ensemble.
+    pub fn is_member(&self) -> bool {
+        self.member().is_some()
+    }
+
+    /// Counts an HTTP read of `path` for the subtree ACL that denies it, or the trial that would.
+    pub fn count_denied_read(&self, operation: &str, path: &str, ids: &[Id<'_>]) {
+        if let Some(acls) = self.shared.subtree_acls() {
+            acls.count_read(
+                self.shared.settings(),
+                operation,
+                path,
+                ids,
+                self.clock.now(),
+            );
+        }
+    }
+
+    /// Lets previews of the subtree ACLs name the reader of a change stream.
+    pub fn register_stream(&self, stream: OpenStream) -> StreamRegistration {
+        self.open_streams.register(stream)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zooid_node::ServerState;
-use zooid_tree::internal::{SubtreeCounter, SubtreeSize};
+use zooid_tree::{SubtreeCounter, SubtreeSize};
 
 /// The traversal steps under one read lock. A node takes two.
 const STEPS_PER_LOCK: usize = 2048;

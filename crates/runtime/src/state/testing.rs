@@ -45,9 +45,7 @@ pub fn server_with(config: Config, dir: &Path) -> Arc<Server> {
     );
     Arc::new(Server {
         room: crate::net::memory_budget::MemoryBudget::new(&config, shared.clone()),
-        extensions: parking_lot::RwLock::new(
-            zooid_config::internal::parse_extensions(&config).into(),
-        ),
+        extensions: parking_lot::RwLock::new(config.parse_extensions().into()),
         startup_config: config,
         shared,
         clock,

@@ -19,7 +19,6 @@ use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
 use zooid_node::disk::{Disk, DiskJob, DiskStepResult};
-use zooid_node::internal::set_space_provider;
 use zooid_node::stages::Stage;
 use zooid_node::stats::Summary;
 use zooid_node::transfer::IncomingSnapshot;
@@ -169,7 +168,7 @@ impl DiskThread {
         }
         if let Some(reclaimer) = &mut reclaimer {
             reclaimer.start(&parts.disk)?;
-            set_space_provider(&mut parts.disk, reclaimer.room.clone());
+            parts.disk.set_space_provider(reclaimer.room.clone());
         }
         let room = reclaimer.as_ref().map(|reclaimer| reclaimer.room.clone());
         let (jobs, inbox) = channel();

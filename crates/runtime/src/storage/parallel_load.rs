@@ -10,9 +10,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
-use zooid_node::internal::{BatchExecutor, set_batch_executor};
-use zooid_tree::internal::{BatchHasher, BatchLoader, SnapshotBatch};
-use zooid_tree::{LoadError, Tree};
+use zooid_node::{BatchExecutor, set_batch_executor};
+use zooid_tree::{BatchHasher, BatchLoader, LoadError, SnapshotBatch, Tree};
 
 /// Reading and adding are sequential, and take longer than preparing. More workers would only wait.
 const MAX_WORKERS: usize = 4;

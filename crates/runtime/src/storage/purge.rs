@@ -224,7 +224,7 @@ mod tests {
             };
             let config = Config::load(sources).unwrap().config;
             assert_eq!(
-                retain_range(&config, &zooid_config::internal::parse_extensions(&config)),
+                retain_range(&config, &config.parse_extensions()),
                 expected,
                 "{line}"
             );

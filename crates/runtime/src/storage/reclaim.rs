@@ -12,7 +12,7 @@ mod volumes;
 pub(crate) use decision::AMPLE_BYTES;
 pub(crate) use large_writes::RoomMaker;
 pub(crate) use preserved::evict_preserved;
-pub(crate) use volumes::has_room;
+pub use volumes::has_room;
 
 use crate::storage::snapshots::Snapshotter;
 use crate::storage::{purge, space};

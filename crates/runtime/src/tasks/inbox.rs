@@ -4,7 +4,7 @@ use crate::tasks::peer_connection::PeerConnHandle;
 use std::fmt;
 use std::net::SocketAddr;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
-use zooid_node::internal::Submission;
+use zooid_node::Submission;
 use zooid_node::transfer::IncomingSnapshot;
 use zooid_store::StoreError;
 use zooid_zab::{ConnId, DiskOpId, Port};

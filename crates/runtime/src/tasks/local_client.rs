@@ -6,9 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use zooid_node::auth::administrator_ids;
-use zooid_node::internal::session_password;
-use zooid_node::internal::{RequestSource, Submission};
-use zooid_node::{Conn, ConnHandle, ConnWaker, DriverAction};
+use zooid_node::{Conn, ConnHandle, ConnWaker, DriverAction, Submission};
 use zooid_proto::client::{ConnectRequest, MultiHeader, MultiRequest, ReplyHeader, RequestHeader};
 use zooid_proto::records::Id;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
@@ -81,10 +79,7 @@ pub async fn end_session(server: &Arc<Server>, id: i64, timeout_ms: i32) -> Resu
     let (mut conn, notify) = connect(server);
     let known = server.shared.sessions.get(id);
     let Some(session) = known.filter(|session| !session.is_local()) else {
-        let input = frames(
-            (id, &session_password(&server.shared, id), timeout_ms),
-            None,
-        );
+        let input = frames((id, &server.shared.session_password(id), timeout_ms), None);
         let output = run_connection(server, (conn, notify), input, Vec::new()).await;
         return result(answer(&output, XID + 1));
     };

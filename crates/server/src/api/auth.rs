@@ -15,10 +15,8 @@ use zooid_config::ApiAccess;
 use zooid_http::{Caller, axum};
 use zooid_node::administrators::Credential;
 use zooid_node::auth::ip_identity;
-use zooid_node::internal::{is_local_token, policy_state};
 use zooid_proto::ErrorCode;
 use zooid_proto::records::Id;
-use zooid_runtime::internal::awaits_data;
 
 /// How soon an open request notices that its certificate has expired, or that a changed file rejects it.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -110,9 +108,11 @@ impl Access {
         // Read-only mode serves the member's own data under its own rules, as on the client port.
         let needs_quorum =
             self.shows_history || !(self.is_about_members || server.shared.is_read_only());
-        let why = if administrator.is_none() && policy_state(&server.shared).is_closed() {
+        let why = if administrator.is_none() && server.shared.policy.is_closed() {
             "this member cannot apply the policy, and admits only administrators: see `zooid status`"
-        } else if needs_quorum && awaits_data(server) && !administrator.is_some_and(is_local_token)
+        } else if needs_quorum
+            && server.awaits_data()
+            && !administrator.is_some_and(|it| it.is_local_token())
         {
             "this member has not joined a quorum since it started, so its access rules may be outdated: use another \
              member, or the token in zooid.admin"
@@ -234,7 +234,7 @@ impl ApiState {
             .limits
             .blocks(&ids, self.server.clock.now())
         {
-            let why = zooid_proto::internal::BLOCKED;
+            let why = zooid_proto::admin::BLOCKED;
             return Err(Problem::new(StatusCode::FORBIDDEN, why));
         }
         let has = |scheme: &str| ids.iter().any(|id| id.scheme() == scheme);

@@ -2,7 +2,6 @@
 
 use zooid_history::SizeLimit;
 use zooid_node::ServerState;
-use zooid_node::internal::free_memory;
 use zooid_runtime::resources::memory_limit;
 use zooid_tree::Tree;
 
@@ -19,7 +18,7 @@ pub(super) fn limit(max_nodes: usize) -> SizeLimit {
 
 /// The size of a second tree that can be built now.
 pub(super) fn limit_now(shared: &ServerState, max_nodes: usize) -> SizeLimit {
-    within(limit(max_nodes), free_memory(shared))
+    within(limit(max_nodes), shared.free_memory())
 }
 
 /// The nodes and their contents each get half of the free memory.

@@ -16,10 +16,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use zooid_http::axum::http::StatusCode;
 use zooid_node::account::ClientUsage;
-use zooid_node::internal::{
-    RequestSource, client_usage, detect_unnamed_login, enable_extensions, report_end,
-};
-use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction};
+use zooid_node::{CloseReason, Conn, ConnHandle, ConnWaker, DriverAction, detect_unnamed_login};
 use zooid_proto::client::{
     ConnectRequest, ConnectResponse, RemoveWatchesRequest, ReplyHeader, RequestHeader,
     WatcherEvent, xid,
@@ -220,7 +217,7 @@ impl SessionPool {
         let same_address = open.iter().find(|(other, _)| other.ip == owner.ip);
         let account = match same_address {
             Some((_, session)) => session.account.clone(),
-            None => Arc::new(client_usage(&self.server.shared)),
+            None => Arc::new(ClientUsage::of_server(&self.server.shared)),
         };
         let (queue, taken) = channel(QUEUE_CAPACITY);
         let session = Arc::new(Session {
@@ -333,7 +330,7 @@ impl Driver {
             in_flight: HashMap::new(),
             has_session: false,
         };
-        enable_extensions(&mut driver.conn);
+        driver.conn.enable_extensions();
         let hello = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
@@ -348,7 +345,8 @@ impl Driver {
 
     async fn run(mut self, mut queue: Receiver<QueuedRequest>) {
         let closing = self.drive(&mut queue).await;
-        report_end(&self.conn, Some(&closing), self.server.clock.now());
+        self.conn
+            .report_end(Some(&closing), self.server.clock.now());
         let problem = problem(&closing, self.has_session);
         self.await_writes().await;
         queue.close();
@@ -388,7 +386,7 @@ impl Driver {
                 .conn
                 .handle_input(&self.input, now, &mut output, &mut submit);
             progress.woken.iter().for_each(|link| link.wake());
-            zooid_runtime::internal::submit(&self.server, &mut submit);
+            self.server.submit(&mut submit);
             let clock = self.server.clock;
             self.conn
                 .log_slow_reads(&self.input, now, || clock.coarse_ms());

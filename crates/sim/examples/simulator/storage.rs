@@ -97,15 +97,13 @@ pub(crate) fn main(mut args: impl Iterator<Item = String>) -> ExitCode {
         it.confirm(setup(None, it.seed).run(false).0.failure.as_deref())
     });
     let failed = failed + confirmed.iter().filter(|it| !**it).count();
-    #[cfg(feature = "internal")]
     let failed = failed + usize::from(is_protected && only.is_empty() && exceeds_limits(&endings));
     println!("{passed} passed, {failed} failed");
     ExitCode::from(u8::from(failed > 0 || endings.episodes() == 0))
 }
 
-#[cfg(feature = "internal")]
 fn exceeds_limits(endings: &StorageStats) -> bool {
-    let counts = zooid_sim::internal::count_exemptions(endings);
+    let counts = zooid_sim::count_exemptions(endings);
     counts.iter().for_each(|count| println!("{count}"));
     counts.iter().any(|count| count.exceeds_limit())
 }

@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use zooid_config::internal::StoredVersions;
-use zooid_node::internal::RequestSink;
+use zooid_config::StoredVersions;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::startup::{OpenedData, StartupOptions};
 use zooid_node::{ClockReading, ServerState, Settings};

@@ -3,7 +3,7 @@
 use zooid_sim::ensemble::failover::failover_scenario;
 use zooid_sim::ensemble::plan::{FaultKind, Plan};
 use zooid_sim::ensemble::run::{Outcome, run};
-use zooid_zab::internal::ReportSafeguard;
+use zooid_zab::ReportSafeguard;
 
 /// Finds a seed that breaks V1 without `guard`, and passes with it.
 fn detects(guard: ReportSafeguard, seeds: impl Iterator<Item = u64>, run: impl Fn(u64) -> Outcome) {

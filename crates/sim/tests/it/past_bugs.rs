@@ -5,8 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zooid_node::conn::WriteRequest;
-use zooid_node::internal::{RequestSink, Submission};
-use zooid_node::{ClockReading, ConnHandle, ConnWaker, LogAppend};
+use zooid_node::{ClockReading, ConnHandle, ConnWaker, LogAppend, Submission};
 use zooid_proto::client::{
     CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, MultiRequest, SetAclRequest,
     SetDataRequest, create_mode,

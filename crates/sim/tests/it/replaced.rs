@@ -4,12 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 use zooid_node::disk::{Disk, DiskStepResult, SnapshotFormat, write_snapshot};
-use zooid_node::internal::disk_job;
 use zooid_node::log::{Log, SnapshotPolicy};
 use zooid_node::recover::Recovery;
 use zooid_node::snapshot::SnapshotTask;
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
-use zooid_node::{ClockReading, LogAppend, ServerState, Settings};
+use zooid_node::{ClockReading, LogAppend, ServerState, Settings, disk_job};
 use zooid_proto::txn::{CreateTxn, LogEntry, Txn, TxnHeader};
 use zooid_sim::disk::{Crash, Disk as Platter, FaultyFileSystem};
 use zooid_store::compact::{PendingCompaction, keep_only, staging_dirs};

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use zooid_proto::Reader;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::Txn;
-use zooid_tree::internal::{BatchLoader, SnapshotBatch};
 use zooid_tree::visit::TraversalStep;
 use zooid_tree::walk::NodeRecord;
-use zooid_tree::{Change, ChangeKind, SnapshotWalk, Traversal, Tree, TreeLoader};
+use zooid_tree::{
+    BatchLoader, Change, ChangeKind, SnapshotBatch, SnapshotWalk, Traversal, Tree, TreeLoader,
+};
 
 const PATHS: &[&str] = &[
     "/",

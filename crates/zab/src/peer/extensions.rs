@@ -69,7 +69,7 @@ impl Peer {
 
     /// Whether the membership may have changed so much without this server that it lists nobody to
     /// learn that from: the server has no leader, and is alone or connected to no quorum.
-    pub(crate) fn is_stranded(&self) -> bool {
+    pub fn is_stranded(&self) -> bool {
         let (own, elections) = (self.core.params.sid, &self.core.elections);
         self.core.params.reconfig
             && matches!(self.state, State::Looking)
@@ -80,7 +80,7 @@ impl Peer {
 
     /// The frame that tells a server outside the membership who the members are, and nothing else. There is none while
     /// this server contacts no member.
-    pub(crate) fn membership_notice(&self) -> Option<Vec<u8>> {
+    pub fn membership_notice(&self) -> Option<Vec<u8>> {
         (self.is_monitored()).then(|| self.core.elections.membership_notice())
     }
 
@@ -113,12 +113,12 @@ impl Peer {
     }
 
     /// Sets the priority that this server's heartbeats report. It never affects an election.
-    pub(crate) fn set_priority(&mut self, priority: u32) {
+    pub fn set_priority(&mut self, priority: u32) {
         self.core.priority = priority;
     }
 
     /// Sets whether this server offers conditional commit to the followers that connect from now on.
-    pub(crate) fn set_conditional_commit(&mut self, is_offered: bool) {
+    pub fn set_conditional_commit(&mut self, is_offered: bool) {
         self.core.offers_conditional_commit = is_offered;
     }
 
@@ -129,7 +129,7 @@ impl Peer {
     }
 
     /// Whether this server leads because of an operator's transfer, and therefore ignores priorities.
-    pub(crate) fn is_operators_choice(&self) -> bool {
+    pub fn is_operators_choice(&self) -> bool {
         self.core.is_operators_choice
     }
 

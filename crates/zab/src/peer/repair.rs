@@ -86,14 +86,14 @@ impl Peer {
 
     /// Passes on an early transaction that has changed a node of the tree. Call it after the peer is
     /// created, and before the input that completes a truncation or installation.
-    pub(crate) fn set_first_write(&mut self, zxid: Option<i64>) {
+    pub fn set_first_write(&mut self, zxid: Option<i64>) {
         self.core.store.set_tree_write(zxid);
         self.core.elections.reports.needs_review = true;
     }
 
     /// Sets the version in this member's data report. Returns whether it has changed, which can produce outputs.
     #[inline]
-    pub(crate) fn set_policy_version(&mut self, version: i64) -> bool {
+    pub fn set_policy_version(&mut self, version: i64) -> bool {
         let has_changed = std::mem::replace(&mut self.core.policy_version, version) != version;
         if has_changed {
             self.core.elections.reports.needs_review = true;

@@ -89,7 +89,7 @@ impl Peer {
 
     /// Starts a `sync` on this server's own behalf. It completes after the `Apply` of every transaction that was
     /// committed before this call, unless the role ends first or another barrier replaces it.
-    pub(crate) fn request_barrier(&mut self, id: u64) {
+    pub fn request_barrier(&mut self, id: u64) {
         match &mut self.state {
             State::Leading(leader) => leader.request_barrier(id, &mut self.core),
             State::Learning(learner) => learner.request_barrier(id, &mut self.core),
@@ -97,7 +97,8 @@ impl Peer {
         }
     }
 
-    pub(crate) fn completed_barrier(&self) -> Option<u64> {
+    /// The ID of the latest barrier that has completed.
+    pub fn completed_barrier(&self) -> Option<u64> {
         self.core.completed_barrier
     }
 

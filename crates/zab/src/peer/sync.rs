@@ -10,7 +10,7 @@ impl Peer {
     /// is what remains queued, or `None` while a snapshot or log of unknown size is being sent.
     ///
     /// A synchronisation that advances does not time out.
-    pub(crate) fn record_output(&mut self, conn: ConnId, sent: u64, unsent: Option<u64>, now: u64) {
+    pub fn record_output(&mut self, conn: ConnId, sent: u64, unsent: Option<u64>, now: u64) {
         self.core.now = self.core.now.max(now);
         let handlers = match &mut self.state {
             State::Leading(leader) => leader.handlers(),
@@ -22,7 +22,7 @@ impl Peer {
 
     /// Ends the role, because the driver could not store the snapshot that `token` would install. The
     /// data stays as it is. The next election begins when the driver reports `token` as complete.
-    pub(crate) fn abandon_install(&mut self, token: DiskOpId) {
+    pub fn abandon_install(&mut self, token: DiskOpId) {
         self.core.store.cancel(token);
         if matches!(self.state, State::Learning(_)) {
             let why = "the leader's snapshot does not fit on the disk";
@@ -32,13 +32,13 @@ impl Peer {
     }
 
     /// Whether this learner's synchronisation waits for a disk operation.
-    pub(crate) fn is_sync_awaiting_disk(&self) -> bool {
+    pub fn is_sync_awaiting_disk(&self) -> bool {
         matches!(&self.state, State::Learning(learner) if !learner.is_up_to_date())
             && !self.core.store.is_idle()
     }
 
     /// Reports that a long disk operation has advanced, so that the master keeps waiting for it.
-    pub(crate) fn record_disk_progress(&mut self, now: u64) {
+    pub fn record_disk_progress(&mut self, now: u64) {
         self.core.now = self.core.now.max(now);
         if let State::Learning(learner) = &mut self.state {
             learner.report_progress(&mut self.core);

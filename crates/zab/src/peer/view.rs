@@ -63,7 +63,8 @@ pub struct JoinFailure {
 }
 
 impl Peer {
-    pub(crate) fn quorum_view(&self) -> QuorumView {
+    /// Returns what this member has observed of the quorum.
+    pub fn quorum_view(&self) -> QuorumView {
         let (core, elections) = (&self.core, &self.core.elections);
         // The detector's clock does not advance while the member stops, which a hung disk can delay.
         let reports = (elections.detector.current_reports()).filter(|_| self.is_monitored());

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use zooid_proto::internal::shares_epoch;
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_proto::zxid::{counter, make};
 use zooid_proto::{JuteError, Reader, Writer};
@@ -119,7 +118,7 @@ impl DataReport {
     fn shares(&self, other: &DataReport, zxid: i64) -> bool {
         let timeline = &self.provenance.timeline;
         self.position.zxid >= zxid
-            && shares_epoch(timeline, &other.provenance.timeline, zxid)
+            && timeline.shares_epoch(&other.provenance.timeline, zxid)
             && !timeline.has_abandoned(zxid)
             && !self.conflicts_with(other)
     }

@@ -3,7 +3,6 @@
 //! The provenance is written lazily, and not at all while Java or an earlier release uses the data.
 //! Whatever the data does not bear out is dropped, so that it cannot exclude a correct member.
 
-use zooid_proto::internal::predecessor;
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_proto::timeline::Timeline;
 use zooid_proto::zxid::{counter, epoch, follows};
@@ -27,7 +26,7 @@ pub fn reconcile(stored: &Provenance, boot: &mut RecoveredPeerState) -> Provenan
         provenance.timeline = forks_of(&provenance.timeline);
         for txn in &boot.recent {
             // The replay has found no proof of this epoch's predecessor.
-            if predecessor(&stored.timeline, txn.zxid, &txn.bytes) == Some(txn.zxid - 1) {
+            if stored.timeline.predecessor(txn.zxid, &txn.bytes) == Some(txn.zxid - 1) {
                 provenance
                     .timeline
                     .observe(txn.zxid - 1, txn.zxid, &txn.bytes);

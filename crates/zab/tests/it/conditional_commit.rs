@@ -1,7 +1,6 @@
 //! A follower applies a proposal before its COMMIT if the leader offers that, and no return of it loses the proposal.
 
 use zooid_proto::provenance::Provenance;
-use zooid_zab::internal::set_conditional_commit;
 use zooid_zab::{Peer, Sid};
 
 use crate::network::Network;
@@ -14,7 +13,7 @@ fn delays_to_follower(disabled: Sid) -> u64 {
     let mut world = World::new(3, 0);
     world.servers.get_mut(&disabled).unwrap().prepare = |peer: &mut Peer| {
         peer.enable_fast_failover();
-        set_conditional_commit(peer, false);
+        peer.set_conditional_commit(false);
     };
     let mut net = Network::start(world, &[disabled], LATENCY_MS);
     net.write_interval_ms = 0;

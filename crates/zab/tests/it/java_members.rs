@@ -1,7 +1,6 @@
 //! While a subtree ACL is enforced, a Java learner is synchronised only if the quorum needs it.
 
 use zooid_proto::provenance::Provenance;
-use zooid_zab::internal::quorum_view;
 use zooid_zab::{Peer, Role, Sid};
 
 use crate::world::World;
@@ -44,7 +43,7 @@ fn assert_stays_out(world: &mut World, sid: Sid) {
 
 fn excluded(world: &World) -> Vec<Sid> {
     let leader = &world.servers[&world.leader().unwrap()];
-    Vec::from_iter(quorum_view(leader.peer.as_ref().unwrap()).excluded)
+    Vec::from_iter(leader.peer.as_ref().unwrap().quorum_view().excluded)
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Checks a leader's packets byte for byte against those of 3.9.5.
 
 use std::sync::Arc;
-use zooid_zab::internal::{completed_barrier, request_barrier};
 use zooid_zab::{ConnId, Effect, Input, LearnerRequest, Port, Proposal, ReconfigRequest, Role};
 
 use crate::harness::{
@@ -132,12 +131,12 @@ fn only_a_reply_to_a_later_ping_completes_a_barrier() {
     let conn = harness.join(1, 1, 0, 0, 0);
     harness.give(conn, &ack(0x1_0000_0000));
     harness.give(conn, &ack(0x1_0000_0000));
-    request_barrier(&mut harness.peer, 7);
+    harness.peer.request_barrier(7);
     harness.effects();
-    request_barrier(&mut harness.peer, 8);
+    harness.peer.request_barrier(8);
     for (zxid, completed) in [(0x1_0000_0000_i64, None), (-1, None), (-2, Some(8))] {
         harness.give(conn, &format!("00000005 {zxid:016x} 00000000 ffffffff"));
-        assert_eq!(completed_barrier(&harness.peer), completed, "{zxid}");
+        assert_eq!(harness.peer.completed_barrier(), completed, "{zxid}");
     }
     assert!(!harness.done.contains(&Effect::Synced));
 }

@@ -2,7 +2,6 @@
 //! masters fail and return.
 
 use std::sync::Arc;
-use zooid_zab::internal::{completed_barrier, request_barrier};
 use zooid_zab::{ConnId, Effect, Input, LearnerRequest, Port, RecoveredPeerState, Role, Sid};
 
 use crate::harness::{Harness, UPTODATE, ack, bare, boot, commit, hex, newleader, proposal};
@@ -445,18 +444,18 @@ fn a_barrier_needs_a_write_once_the_leader_and_this_follower_are_no_quorum() {
         "00000001 ffffffffffffffff 00000019 0000000000000000 80000002 0000000e ffffffff01ffffffff ffffffff",
     );
     let done = "00000007 0000000000000000 ffffffff ffffffff";
-    request_barrier(&mut harness.peer, 1);
+    harness.peer.request_barrier(1);
     harness.give(leader, done);
     assert_eq!(harness.take(leader), sync);
-    assert_eq!(completed_barrier(&harness.peer), Some(1));
+    assert_eq!(harness.peer.completed_barrier(), Some(1));
 
-    request_barrier(&mut harness.peer, 2);
+    harness.peer.request_barrier(2);
     let five = config_txn(0x2_0000_0001, &config(5, 0, 0x2_0000_0001));
     harness.give(leader, &proposal(&five));
     harness.take(leader);
     harness.give(leader, done);
     assert_eq!(harness.take(leader), multi + &sync);
-    assert_eq!(completed_barrier(&harness.peer), Some(1));
+    assert_eq!(harness.peer.completed_barrier(), Some(1));
     harness.give(leader, done);
-    assert_eq!(completed_barrier(&harness.peer), Some(2));
+    assert_eq!(harness.peer.completed_barrier(), Some(2));
 }

@@ -1,13 +1,12 @@
 //! A leader hands over to a member with a higher priority.
 
-use zooid_zab::internal::{is_operators_choice, set_priority};
 use zooid_zab::{ElectionCause, Input, Sid};
 
 use crate::network::{Network, STALLED};
 
 fn prefer(net: &mut Network, sid: Sid, priority: u32) {
     let peer = net.world.servers.get_mut(&sid).unwrap().peer.as_mut();
-    set_priority(peer.unwrap(), priority);
+    peer.unwrap().set_priority(priority);
 }
 
 fn until_leader(net: &mut Network, sid: Sid, ms: u64) -> u64 {
@@ -22,7 +21,7 @@ fn the_highest_priority_leads_after_half_a_minute() {
     prefer(&mut net, 2, 10);
     assert!(until_leader(&mut net, 1, 31_000) >= 30_000);
     assert_eq!(net.cause(5), ElectionCause::Priority);
-    assert!(!is_operators_choice(net.peer(1)));
+    assert!(!net.peer(1).is_operators_choice());
     net.pass(60_000);
     assert_eq!((net.leader(), net.epoch()), (1, epoch + 1));
 }
@@ -92,13 +91,13 @@ fn a_manual_transfer_holds_until_the_next_election() {
     prefer(&mut net, 3, 1);
     assert_eq!(net.transfer(3, Some(1)), Ok(Some(1)));
     net.pass(60_000);
-    assert!(net.leader() == 1 && is_operators_choice(net.peer(1)));
+    assert!(net.leader() == 1 && net.peer(1).is_operators_choice());
     // The hold ends with the role, whichever member leads next.
     net.set_disk_ms(3, 100);
     net.pass(500);
     net.world.input(1, Input::Stop);
     net.until(1000, |net| net.world.leader() == Some(2));
-    assert!(!is_operators_choice(net.peer(1)) && !is_operators_choice(net.peer(2)));
+    assert!(!net.peer(1).is_operators_choice() && !net.peer(2).is_operators_choice());
     net.set_disk_ms(3, 0);
     net.until(35_000, |net| net.world.leader() == Some(3));
 }

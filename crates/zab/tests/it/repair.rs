@@ -1,7 +1,6 @@
 //! Members with missing, old, foreign or wrong data.
 
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
-use zooid_zab::internal::set_awaits_all_voters;
 use zooid_zab::{DataState, DataStatus, DigestTrace, Peer, Port, Proposal, Sid};
 
 use crate::world::{Disk, Event, Rng, World, txn};
@@ -175,7 +174,12 @@ fn members_that_were_reset_found_nothing_while_a_voter_is_absent() {
         crash_all(&mut world);
         for sid in if has_data { 2..=3 } else { 1..=3 } {
             wipe(&mut world, sid);
-            set_awaits_all_voters(&mut world.servers.get_mut(&sid).unwrap().options, true);
+            world
+                .servers
+                .get_mut(&sid)
+                .unwrap()
+                .options
+                .awaits_all_voters = true;
         }
         start(&mut world, &[2, 3]);
         world.pass(100_000);

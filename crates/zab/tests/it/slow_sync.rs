@@ -1,8 +1,5 @@
 //! Checks that a synchronisation times out only without progress. `initLimit` is 20 s, `syncLimit` 10 s.
 
-use zooid_zab::internal::{
-    abandon_install, is_sync_awaiting_disk, record_disk_progress, record_output,
-};
 use zooid_zab::{ConnId, Input, Role};
 
 use crate::following::empty_state;
@@ -16,7 +13,7 @@ const NEWLEADER: i64 = 0x2_0000_0000;
 fn trickle(harness: &mut Harness, conn: ConnId, bytes: std::ops::Range<u64>, end: Option<u64>) {
     for sent in bytes {
         let unsent = end.map(|end| end.saturating_sub(sent));
-        record_output(&mut harness.peer, conn, sent, unsent, harness.now);
+        harness.peer.record_output(conn, sent, unsent, harness.now);
         harness.pass(1000);
     }
 }
@@ -101,9 +98,9 @@ fn learner_reports_progress_only_to_zooid() {
         harness.pass(5000);
         harness.give(conn, &newleader(NEWLEADER));
         assert_eq!(harness.take(conn), "", "the disk may hang");
-        assert!(is_sync_awaiting_disk(&harness.peer));
+        assert!(harness.peer.is_sync_awaiting_disk());
         for expected in [&report, ""] {
-            record_disk_progress(&mut harness.peer, harness.now);
+            harness.peer.record_disk_progress(harness.now);
             harness.effects();
             assert_eq!(harness.take(conn), expected);
         }
@@ -119,7 +116,7 @@ fn abandoned_installation_keeps_the_history() {
     let stream = [snap, &empty_state(), SIGNATURE, &newleader(NEWLEADER)];
     harness.give(conn, &stream.concat());
     harness.take(conn);
-    abandon_install(&mut harness.peer, harness.held[0]);
+    harness.peer.abandon_install(harness.held[0]);
     harness.release();
     assert_eq!(harness.take(conn), "");
     let status = harness.peer.status();

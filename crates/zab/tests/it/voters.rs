@@ -4,9 +4,6 @@ use std::collections::BTreeSet;
 
 use zooid_proto::members::Member;
 use zooid_proto::provenance::Provenance;
-use zooid_zab::internal::{
-    set_awaits_all_voters, set_configured_line, set_host_check, set_stored_membership,
-};
 use zooid_zab::{ConnId, DataState, Input, PeerSettings, Port, Sid};
 
 use crate::members::{member, reconfig, request};
@@ -19,7 +16,7 @@ fn add(world: &mut World, sid: Sid, lines: &[String]) {
     world.add(params, lines.join("\n") + "\nversion=0");
     let options = &mut world.servers.get_mut(&sid).unwrap().options;
     (options.fast_failover, options.provenance) = (true, Some(Provenance::default()));
-    set_host_check(options, |_| false);
+    options.is_local = Some(|_| false);
 }
 
 fn serving(lines: &[String]) -> (World, Sid) {
@@ -58,7 +55,7 @@ fn server_exits_if_its_stored_membership_is_that_of_another_host() {
     let (mut world, _) = serving(&[1, 2, 3].map(member));
     world.crash(1);
     let line = Member::parse(1, "former:2888:3888", false).ok();
-    set_configured_line(&mut world.servers.get_mut(&1).unwrap().options, line);
+    world.servers.get_mut(&1).unwrap().options.configured_line = line;
     world.start(1);
     world.deliver();
     let error = world.servers[&1].fatal.as_deref().expect("it exits");
@@ -152,7 +149,7 @@ fn removed_server_passes_on_only_a_committed_membership() {
         removed.disk.config.clone(),
         member(2).replace("participant", "observer"),
     );
-    set_stored_membership(&mut removed.options, committed.clone());
+    removed.options.stored_membership = Some(committed.clone());
     let listed = format!("{own}\nversion={:x}", zxid - 1);
     removed.disk.config = committed.replace(&format!("version={zxid:x}"), &listed);
     assert_ne!(removed.disk.config, committed);
@@ -333,7 +330,12 @@ fn an_emptied_founder_awaits_the_voters_that_another_member_lists() {
     let (mut world, lines) = (World::empty(), [1, 2, 3].map(member));
     for (sid, listed) in [(1, 1), (2, 3), (3, 3)] {
         add(&mut world, sid, &lines[..listed]);
-        set_awaits_all_voters(&mut world.servers.get_mut(&sid).unwrap().options, true);
+        world
+            .servers
+            .get_mut(&sid)
+            .unwrap()
+            .options
+            .awaits_all_voters = true;
     }
     world.start(2);
     world.start(1);

@@ -188,7 +188,7 @@ impl World {
             .collect();
         server.role = Role::Looking;
         let mut peer = Peer::with_options(boot, &server.options, self.now);
-        zooid_zab::internal::set_first_write(&mut peer, server.state.first().map(|it| it.zxid));
+        peer.set_first_write(server.state.first().map(|it| it.zxid));
         (server.prepare)(server.peer.insert(peer));
         self.effects(sid);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zooid_client::{Reconfig, Stat, WatchKind};
 use zooid_config::{Member, Membership, properties};
 use zooid_model::id::parse_hex;
-use zooid_ops::internal::locate::client_addresses;
+use zooid_ops::locate::client_addresses;
 use zooid_options::Connection;
 use zooid_probe::hosts;
 use zooid_proto::ErrorCode;

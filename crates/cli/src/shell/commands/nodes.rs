@@ -9,8 +9,8 @@ use rustix::fs::{FileType, fstat};
 use zooid_client::{Client, CreateMode, Error, ErrorCode, Stat, WatchKind};
 use zooid_model::units::millis;
 use zooid_proto::path::parent;
+use zooid_subtree::delete::delete_node;
 use zooid_subtree::display::json_line;
-use zooid_subtree::internal::delete_node;
 use zooid_subtree::path::child;
 use zooid_subtree::{Walker, acl, create_with_parents, set_acl_recursive};
 
@@ -347,8 +347,7 @@ async fn warn_of_unknown_users(shell: &Shell, acl: &[zooid_client::Acl<'_>]) {
     );
     let connection = &shell.connection;
     if !named.is_empty()
-        && let Some(users) =
-            zooid_ops::internal::known_users(&connection.servers, &connection.security).await
+        && let Some(users) = zooid_ops::known_users(&connection.servers, &connection.security).await
     {
         for name in named.into_iter().filter(|name| !users.contains_key(*name)) {
             print_error(&format!(

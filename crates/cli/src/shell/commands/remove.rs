@@ -2,8 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use zooid_subtree::delete::{DeleteOptions, delete_atomically, delete_subtree};
-use zooid_subtree::internal::delete_node;
+use zooid_subtree::delete::{DeleteOptions, delete_atomically, delete_node, delete_subtree};
 use zooid_subtree::{MAX_BATCH_OPS, ProgressListener as _, Walker};
 
 use super::{argument_count_error, check_problems, exactly};

@@ -5,7 +5,6 @@ use zooid_proto::path::name;
 use zooid_subtree::copy::{
     CopyOptions, CopyReport, MovePhase, copy, delete_extra_nodes, find_extra_nodes, move_subtree,
 };
-use zooid_subtree::internal::counters_raised;
 use zooid_subtree::path::is_within;
 use zooid_subtree::{ProgressTracker, Source};
 
@@ -244,7 +243,7 @@ fn print_summary(
         return Ok(shell.out.json(reply)?);
     }
     let detail = match summary.transactions {
-        0 if counters_raised(tracker) > 0 => "but sequence counters were raised".to_owned(),
+        0 if tracker.counters_raised > 0 => "but sequence counters were raised".to_owned(),
         0 if summary.failed > 0 => "nothing was written".to_owned(),
         0 => "nothing to change".to_owned(),
         1 => "in one transaction".to_owned(),

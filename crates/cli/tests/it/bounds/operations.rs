@@ -2,7 +2,7 @@
 
 use std::io::{BufRead as _, BufReader};
 
-use zooid_health::internal::{STARTING_QUERY, STARTING_REPLY};
+use zooid_health::{STARTING_QUERY, STARTING_REPLY};
 
 use super::*;
 

@@ -73,7 +73,8 @@ impl Subject {
         format!("{LIMITS}/{name}")
     }
 
-    pub(crate) fn matches(&self, ids: &[Id<'_>]) -> bool {
+    /// Whether a client with these identities is the subject.
+    pub fn matches(&self, ids: &[Id<'_>]) -> bool {
         let Some((scheme, name)) = self.0.split_once(':') else {
             return false;
         };

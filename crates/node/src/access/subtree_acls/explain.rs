@@ -2,14 +2,12 @@
 
 use super::{RequestDenials, SubtreeAcls, SubtreeCheck, SubtreeRule, denied_operation};
 use crate::ServerState;
-use crate::access::acl;
 use crate::access::auth::is_administrator;
-use crate::access::write_fences;
+use crate::access::{acl, write_fences};
 use std::sync::atomic::AtomicU64;
 use zooid_proto::client::{CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest};
-use zooid_proto::internal::is_guarded;
 use zooid_proto::records::{Acl, Id, perms};
-use zooid_proto::reserved::{CLOSED, SYSTEM_SUBTREES};
+use zooid_proto::reserved::{CLOSED, SYSTEM_SUBTREES, is_guarded};
 use zooid_proto::{Jute, OpCode, Writer, path};
 use zooid_tree::Tree;
 use zooid_tree::visit::is_below;

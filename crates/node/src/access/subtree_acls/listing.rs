@@ -3,8 +3,8 @@
 use super::SharedSubtreeAcls;
 use crate::Settings;
 use crate::access::acl::masked;
-use zooid_proto::internal::rule_list::{ListedRule, RuleList};
 use zooid_proto::records::{Id, perms};
+use zooid_proto::rule_list::{ListedRule, RuleList};
 use zooid_proto::{Jute, Writer};
 
 /// Every client accepts a reply of this size.

@@ -3,7 +3,7 @@
 use super::{SubtreeAcls, SubtreeRule};
 use crate::Settings;
 use std::collections::{BTreeMap, BTreeSet};
-use zooid_config::internal::SubtreeAcl;
+use zooid_config::SubtreeAcl;
 use zooid_proto::records::{Id, perms};
 use zooid_tree::visit::is_below;
 

@@ -5,11 +5,10 @@ use super::validation::SEQUENCE_DIGITS;
 use crate::protocol::keeper_multi;
 use parking_lot::RwLock;
 use zooid_proto::client::{MultiOp, SetAclRequest, create_mode};
-use zooid_proto::internal::counter_jump_target;
 use zooid_proto::keeper::{Operation, WriteOp};
 use zooid_proto::path::{CONFIG, parent};
 use zooid_proto::records::perms;
-use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Str};
+use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Str, counter_jump_target};
 use zooid_tree::Tree;
 
 /// Returns the position of the first operation that a rule denies. The caller must hold no lock.

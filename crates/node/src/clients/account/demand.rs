@@ -3,7 +3,6 @@
 use super::watches::required_watch_bytes;
 use crate::ServerState;
 use std::sync::atomic::Ordering::Relaxed;
-use zooid_tree::internal::holders;
 
 /// The use of one limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +34,7 @@ pub fn demands(shared: &ServerState, now_ms: i64) -> Vec<Demand> {
 
     let watches = shared.watches.lock();
     let (mut paths, mut address_paths, mut watch_bytes) = (0, 0, 0);
-    for (_, own, bytes, address) in holders(&watches) {
+    for (_, own, bytes, address) in watches.holders() {
         paths = paths.max(own as u64);
         address_paths = address_paths.max(address.paths() as u64);
         let required =

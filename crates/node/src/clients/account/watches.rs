@@ -9,7 +9,6 @@ use crate::ServerState;
 use crate::clients::handle::ConnId;
 use crate::clients::handle::close_cause::CloseCause;
 use std::cmp::Reverse;
-use zooid_tree::internal::{bytes_of, holders};
 use zooid_tree::{Tree, Watches};
 
 /// The allowance that remains when watch memory is full: this many paths per connection, none
@@ -76,7 +75,7 @@ impl ClientUsage {
                 true => required_on_reconnect,
                 false => required_watch_bytes,
             };
-            let (all, own) = (watches.bytes() as u64, bytes_of(watches, conn) as u64);
+            let (all, own) = (watches.bytes() as u64, watches.bytes_of(conn) as u64);
             let required = required(all, own, self.watches.bytes() as u64);
             check(
                 "watches.bytes",
@@ -105,7 +104,7 @@ pub(crate) fn evict_watchers(shared: &ServerState, tree_bytes: u64) {
     let guaranteed = guaranteed_watches(&shared.client_limits);
     let is_evictable =
         |paths, bytes| paths > guaranteed || bytes > 2 * guaranteed * MAX_GUARANTEED_PATH_BYTES;
-    let holders = holders(&watches).filter(|it| is_evictable(it.1, it.2));
+    let holders = watches.holders().filter(|it| is_evictable(it.1, it.2));
     let mut holders = Vec::from_iter(holders.map(|(conn, _, bytes, _)| (Reverse(bytes), conn)));
     drop(watches);
     holders.sort_unstable();
@@ -139,7 +138,6 @@ mod tests {
     use crate::time::ClockReading;
     use std::sync::Arc;
     use zooid_config::Config;
-    use zooid_config::internal::parse_extensions;
     use zooid_tree::{Mode, TreeOptions, WatchType};
 
     const MEMORY: u64 = 16 << 20;
@@ -165,7 +163,7 @@ mod tests {
         let scaled = config.settings.client_limits.clone().within(MEMORY / 4);
         shared
             .client_limits
-            .configure((&config, &parse_extensions(&config)), &scaled, MEMORY);
+            .configure((&config, &config.parse_extensions()), &scaled, MEMORY);
         shared
     }
 
@@ -182,7 +180,7 @@ mod tests {
                 break;
             }
         }
-        (bytes_of(&watches, conn) as u64 * 100 + MEMORY / 2) / MEMORY
+        (watches.bytes_of(conn) as u64 * 100 + MEMORY / 2) / MEMORY
     }
 
     #[test]
@@ -227,7 +225,7 @@ mod tests {
         let limits = &config.settings.client_limits;
         shared
             .client_limits
-            .configure((&config, &parse_extensions(&config)), limits, MEMORY);
+            .configure((&config, &config.parse_extensions()), limits, MEMORY);
         let exceeds = |account: &ClientUsage, all: i64| {
             let reached = account.exceeded_limit(20 << 20, 1, all, (1 << 30) - all, false);
             reached.map(|it| it.key)

@@ -12,7 +12,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::RwLock;
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
-use zooid_config::internal::{PasswordMode, Policy};
+use zooid_config::{PasswordMode, Policy};
 
 /// The 16 bits after the server ID. They are the top of a clock in other IDs.
 const MARKER_BITS: i64 = 0xffff << 40;

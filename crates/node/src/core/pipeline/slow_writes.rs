@@ -8,7 +8,7 @@ use crate::time::ClockReading;
 use std::net::SocketAddr;
 use zooid_proto::OpCode;
 use zooid_tree::TxnResult;
-use zooid_zab::internal::LogLimiter;
+use zooid_zab::LogLimiter;
 
 /// The minimum interval between log lines. Each line counts the slow writes since the previous one.
 const LOG_INTERVAL_MS: i64 = 1000;

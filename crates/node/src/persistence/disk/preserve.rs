@@ -122,7 +122,7 @@ impl Disk {
             zxid = format_args!("0x{zxid:x}"),
             "this server's data is being replaced by a snapshot that does not include it; the old data is kept in \
              {}: to read it, serve a copy ({way_back})",
-            zooid_store::internal::copy_locations(&kept)
+            zooid_store::kept::locations(&kept)
         );
         Ok(())
     }

@@ -56,7 +56,7 @@ impl Disk {
     }
 
     /// The operations that the next step may begin: the length of each transaction, and `None` for others.
-    pub(crate) fn queued_writes(&self) -> impl Iterator<Item = Option<u64>> {
+    pub fn queued_writes(&self) -> impl Iterator<Item = Option<u64>> {
         let queue = self.queue.iter().take_while(|_| self.events.is_empty());
         queue.map(|(_, job)| match job {
             QueuedJob::Append(append) => Some(append.payload.len() as u64),

@@ -11,10 +11,9 @@ use std::collections::BTreeSet;
 use zooid_proto::path;
 use zooid_proto::records::Acl;
 use zooid_proto::txn::{DeleteTxn, LogEntry, Txn, TxnHeader};
-use zooid_store::internal::{read_if_intact, with_boundary_check};
 use zooid_store::snapshot::{SnapshotNode, SnapshotSink};
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
-use zooid_store::{DataDirs, FileSystem, StoreError};
+use zooid_store::{DataDirs, FileSystem, StoreError, read_if_intact, with_boundary_check};
 use zooid_tree::{DIGEST_VERSION, Tree, TreeLoader, TreeOptions, node_digest};
 use zooid_zab::mutations::RepairSafeguard;
 

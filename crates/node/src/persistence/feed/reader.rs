@@ -2,14 +2,11 @@
 
 use crate::clients::handle::ConnWaker;
 use crate::persistence::append::LogAppend;
-use crate::persistence::feed::Event;
-use crate::persistence::feed::FeedPoll;
-use crate::persistence::feed::ReaderRegistration;
 use crate::persistence::feed::boundary::with_verified_boundaries;
+use crate::persistence::feed::{Event, FeedPoll, ReaderRegistration};
 use crate::state::shared::ServerState;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use zooid_store::internal::with_provenance;
 use zooid_store::tail::{LogPosition, LogRangeItem, LogRangeReader};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 
@@ -132,7 +129,7 @@ impl CommitFeedReader {
                     let files = &*self.files;
                     let provenance = self.shared.provenance.latest().unwrap_or_default();
                     let tail = LogRangeReader::open(files, &self.dirs, self.position, upto)?;
-                    let mut tail = with_provenance(tail, provenance);
+                    let mut tail = tail.with_provenance(provenance);
                     if let Some(place) = &self.log_position {
                         tail.skip_to(files, place)?;
                     }

@@ -4,8 +4,9 @@ use std::mem;
 use std::sync::OnceLock;
 use zooid_proto::records::Acl;
 use zooid_store::snapshot::SnapshotNode;
-use zooid_tree::internal::{BatchHasher, BatchLoader, SnapshotBatch};
-use zooid_tree::{LoadError, Tree, TreeLoader, TreeOptions};
+use zooid_tree::{
+    BatchHasher, BatchLoader, LoadError, SnapshotBatch, Tree, TreeLoader, TreeOptions,
+};
 
 /// Fewer nodes load in a few milliseconds, and are not worth a thread.
 const MIN_BATCHED_NODES: usize = 20_000;

@@ -3,7 +3,7 @@
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use zooid_proto::path::{QUOTA, name, parent};
-use zooid_tree::internal::QUOTA_STATS;
+use zooid_tree::quota::STATS as QUOTA_STATS;
 use zooid_tree::quota_subtree;
 use zooid_tree::visit::is_below;
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use zooid_proto::provenance::RecoveryCause;
 use zooid_store::error::IoContext;
-use zooid_store::internal::{copy_back, preserved_dirs};
+use zooid_store::kept::{copy_back, preserved_dirs};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 
 use super::Assessment;

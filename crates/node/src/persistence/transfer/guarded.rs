@@ -5,13 +5,11 @@ use crate::access::acl::policy_acl;
 use crate::access::administrators::{REVOKED, is_revocation};
 use crate::access::limit_rules::Rule;
 use crate::access::policy_node::deletion_order;
-use zooid_config::internal::Policy;
-use zooid_proto::internal::{POLICY, is_policy};
+use zooid_config::Policy;
 use zooid_proto::path;
 use zooid_proto::records::Acl;
-use zooid_proto::reserved::{ADMINISTRATORS, INITIAL_POLICY, LIMITS};
+use zooid_proto::reserved::{ADMINISTRATORS, INITIAL_POLICY, LIMITS, POLICY, is_policy};
 use zooid_proto::txn::{CreateTxn, DeleteTxn, Txn};
-use zooid_tree::internal::stored_data;
 use zooid_tree::{NodeRef, Tree};
 
 /// The guarded nodes of a tree, parents first.
@@ -54,7 +52,7 @@ impl GuardedNodes {
                 path: node.path(),
                 data: match is_revocation(&node) {
                     true => REVOKED.into(),
-                    false => stored_data(&node).to_vec(),
+                    false => node.stored_data().unwrap_or_default().to_vec(),
                 },
                 ctime: node.stat().ctime,
             }));

@@ -24,9 +24,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
-use zooid_config::internal::{
-    MemberConfig, MemberSources, Policy, PolicyConflict, parse_extensions, secret_passwords,
-};
+use zooid_config::{MemberConfig, MemberSources, Policy, PolicyConflict};
 use zooid_tree::Tree;
 
 /// A server's policy, and the configuration that it applies to.
@@ -188,7 +186,7 @@ fn removed_users(old: &Policy, new: &Policy) -> BTreeSet<String> {
 
 /// Applies the configuration and the policy to the session passwords, and reconnects the clients whose password changes.
 fn configure_passwords(shared: &ServerState, member: Option<&MemberConfig>, policy: &Policy) {
-    let setting = member.map(|it| match secret_passwords(&parse_extensions(&it.config)) {
+    let setting = member.map(|it| match it.config.parse_extensions().secret_passwords {
         Some(true) => PasswordSetting::On,
         Some(false) => PasswordSetting::Off,
         None if policy.restricts_clients() || !it.sources.users(policy).is_empty() => {
@@ -245,7 +243,7 @@ fn apply(
     shared.live_config.publish(slot);
     // Extensions are the settings that have no field in `Config`. The administrators keep their own copy of theirs, so publishing
     // does not update them.
-    (shared.administrators).configure(parse_extensions(&member.config).administrators);
+    (shared.administrators).configure(member.config.parse_extensions().administrators);
     applied
 }
 

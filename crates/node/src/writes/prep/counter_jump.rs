@@ -3,11 +3,10 @@
 use super::{PrepContext, validated};
 use crate::access::auth::is_administrator;
 use zooid_proto::client::{CreateRequest, create_mode};
-use zooid_proto::internal::{HIGH_CHILD_COUNTER, counter_jump_target};
 use zooid_proto::path::parent;
 use zooid_proto::records::{Acl, StatPersisted, perms};
 use zooid_proto::txn::Txn;
-use zooid_proto::{ErrorCode, OpCode};
+use zooid_proto::{ErrorCode, HIGH_CHILD_COUNTER, OpCode, counter_jump_target};
 
 #[inline]
 pub(super) fn is_jump(request: &CreateRequest<'_>) -> bool {

@@ -12,9 +12,8 @@ use crate::access::policy_node::policy_writer;
 use crate::writes::outstanding_changes::{OutstandingChanges, PendingNodeState};
 use std::collections::BTreeSet;
 use zooid_proto::client::MultiOp;
-use zooid_proto::internal::{is_guarded, is_policy};
 use zooid_proto::records::Acl;
-use zooid_proto::reserved::LIMITS;
+use zooid_proto::reserved::{LIMITS, is_guarded, is_policy};
 use zooid_proto::{ErrorCode, path};
 
 #[inline]

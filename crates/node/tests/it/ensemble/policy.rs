@@ -4,15 +4,14 @@
 //! - P4: data that is committed after a revocation never reaches the revoked client.
 
 use crate::ensemble::{ClientId, Hello, Kind, NEW, World, create};
-use zooid_config::internal::{MemberConfig, Policy, PolicyEntry};
-use zooid_config::{ActiveValues, ConfigSources};
-use zooid_node::internal::{policy_state, read_policy, replace_policy};
+use zooid_config::{ActiveValues, ConfigSources, MemberConfig, Policy, PolicyEntry};
+use zooid_node::{read_policy, replace_policy};
 use zooid_proto::client::{
     AddWatchRequest, DeleteRequest, GetDataRequest, MultiOp, SetDataRequest,
 };
-use zooid_proto::internal::POLICY;
 use zooid_proto::ops::Request;
 use zooid_proto::random::mix;
+use zooid_proto::reserved::POLICY;
 use zooid_proto::{ErrorCode, Writer};
 
 const REQUIRE: &str = "sessionRequireClientSASLAuth";
@@ -30,7 +29,10 @@ fn member_config(at: usize) -> MemberConfig {
 }
 
 fn configure(world: &World, at: usize) {
-    policy_state(world.shared(at)).configure(world.shared(at), member_config(at));
+    world
+        .shared(at)
+        .policy
+        .configure(world.shared(at), member_config(at));
 }
 
 fn world(kind: Kind) -> World {
@@ -272,7 +274,7 @@ fn a_conflict_that_does_not_concern_access_closes_no_member() {
         );
     }
     assert_eq!(admits(&mut world, 0, NEW), Some(false));
-    let state = policy_state(world.shared(0));
+    let state = &world.shared(0).policy;
     assert!(state.conflict().unwrap().contains("SessionTimeout"));
     assert_eq!(state.snapshot().1.unwrap().config.max_client_cnxns, 7);
 }

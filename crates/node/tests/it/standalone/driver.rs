@@ -4,10 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use zooid_node::account::ClientUsage;
-use zooid_node::internal::{RequestSink, RequestSource, Submission};
 use zooid_node::{
     ClockReading, CloseReason, Conn, ConnHandle, ConnWaker, DriverAction, LogAppend, ServerCore,
-    ServerState, Settings,
+    ServerState, Settings, Submission,
 };
 use zooid_proto::client::{
     ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ExistsRequest, GetDataRequest,

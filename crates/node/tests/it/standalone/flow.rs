@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::cost::{Cost, RateLimit};
-use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::{
     ClockReading, Conn, ConnHandle, ConnWaker, DriverAction, ServerCore, ServerState, Settings,
 };

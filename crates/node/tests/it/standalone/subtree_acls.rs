@@ -3,16 +3,13 @@
 use crate::standalone::driver::{self, Frame, PeerId, World, create, get, handshake, set};
 use crate::support::counter_jump::{counter_jump, first_failure};
 use crate::support::keeper::{self, RawRequest, node, path, single};
-use zooid_config::internal::{MemberConfig, Policy, SubtreeAcl};
-use zooid_config::{ActiveValues, ConfigSources};
+use zooid_config::{ActiveValues, ConfigSources, MemberConfig, Policy, SubtreeAcl};
 use zooid_node::auth::administrator_ids;
-use zooid_node::internal::{
-    GuardedNodes, is_unused, policy_state, policy_writer, read_policy, replace_policy,
-    subtree_acls, waive_session_secret,
-};
 use zooid_node::sessions::password as public_password;
+use zooid_node::{
+    GuardedNodes, is_unused, policy_writer, read_policy, replace_policy, waive_session_secret,
+};
 use zooid_proto::client::*;
-use zooid_proto::internal::rule_list::{RULE_LIST, RuleList};
 use zooid_proto::keeper::{
     CheckStatRequest, FEATURE_FLAGS, FilteredListRequest, ListWithStatAndDataRequest, ReadOp,
     SubtreeRequest, WriteOp, op,
@@ -23,6 +20,7 @@ use zooid_proto::path::CONFIG;
 use zooid_proto::records::perms::{ADMIN, ALL, CREATE, DELETE, READ, WRITE};
 use zooid_proto::records::{Acl, Id};
 use zooid_proto::reserved::CLOSED;
+use zooid_proto::rule_list::{RULE_LIST, RuleList};
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 
 /// A server whose nodes are all open, and its administrator.
@@ -220,7 +218,7 @@ fn every_operation_needs_its_permission_whether_or_not_the_node_exists() {
                     "{case}"
                 );
                 assert_eq!(error == ErrorCode::NoAuth, is_denied && !is_trial, "{case}");
-                let acls = subtree_acls(&fixture.world.shared).unwrap();
+                let acls = fixture.world.shared.subtree_acls().unwrap();
                 assert_eq!(
                     acls.rules().next().unwrap().denials().requests,
                     u64::from(is_denied),
@@ -425,7 +423,7 @@ fn a_node_that_acts_on_a_subtree_from_outside_needs_admin_from_its_rules() {
             };
             let case = format!("row {row} as {name}, trial: {is_trial}");
             assert_eq!(fixture.error(client, &request), expected, "{case}");
-            let acls = subtree_acls(&fixture.world.shared).unwrap();
+            let acls = fixture.world.shared.subtree_acls().unwrap();
             let is_counted = acls.rules().any(|it| it.denials().requests == 1);
             assert_eq!(is_counted, !is_permitted, "{case}");
         }
@@ -598,7 +596,10 @@ fn configure(world: &World, line: &str) {
         ..ConfigSources::default()
     })
     .unwrap();
-    policy_state(&world.shared).configure(&world.shared, MemberConfig::new(loaded.config, values));
+    world
+        .shared
+        .policy
+        .configure(&world.shared, MemberConfig::new(loaded.config, values));
 }
 
 #[test]
@@ -646,7 +647,7 @@ fn with_initial_policy() -> (World, PeerId) {
     let request = Request::Multi(replace_policy(&world.shared.tree.read(), &policy));
     world.send(writer, &request);
     world.sync();
-    assert!(policy_state(&world.shared).current().has_secret());
+    assert!(world.shared.policy.current().has_secret());
     (world, writer)
 }
 

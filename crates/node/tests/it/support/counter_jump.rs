@@ -2,8 +2,7 @@
 
 use super::keeper::{node, path};
 use zooid_proto::client::{CreateRequest, DeleteRequest, MultiHeader, MultiOp};
-use zooid_proto::internal::counter_jump_acl;
-use zooid_proto::{ErrorCode, Jute, Reader};
+use zooid_proto::{ErrorCode, Jute, Reader, counter_jump_acl};
 
 /// An ordinary step below `parent`, and a jump to `next`.
 pub(crate) fn counter_jump(parent: &str, next: u32) -> [MultiOp<'static>; 4] {

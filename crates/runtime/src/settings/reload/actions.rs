@@ -10,8 +10,7 @@
 
 use super::password_watch::{PasswordWatch, Stamps};
 use std::sync::Arc;
-use zooid_config::Config;
-use zooid_config::internal::{MemberSources, Policy};
+use zooid_config::{Config, MemberSources, Policy};
 
 /// A server's settings at one time, in memory and on its disk.
 ///
@@ -150,8 +149,7 @@ mod tests {
     use super::Action::*;
     use super::*;
     use std::time::{Duration, Instant};
-    use zooid_config::internal::MemberConfig;
-    use zooid_config::{ActiveValues, ConfigSources};
+    use zooid_config::{ActiveValues, ConfigSources, MemberConfig};
 
     type Event = fn(&mut SettingsState);
 

@@ -16,8 +16,8 @@ use crate::security::logins::random;
 use crate::state::Server;
 use crate::tasks::local_client::submit_multi;
 use std::collections::{BTreeMap, BTreeSet};
-use zooid_config::internal::{ChangeSet, PasswordMode, Policy, SubtreeAcl, is_replicated};
-use zooid_node::internal::{policy_state, policy_writer, replace_policy};
+use zooid_config::{ChangeSet, PasswordMode, Policy, SubtreeAcl, is_replicated};
+use zooid_node::{policy_writer, replace_policy};
 use zooid_proto::ErrorCode;
 
 /// What a request needs besides the policy.
@@ -178,7 +178,7 @@ impl PolicyChange {
         let (request, new) = {
             // The policy changes only under the tree's write lock, so the request matches `old`.
             let tree = server.shared.tree.read();
-            let old = policy_state(&server.shared).current();
+            let old = server.shared.policy.current();
             if old.version != expected {
                 return Ok(CommitResult::Conflict);
             }

@@ -8,8 +8,7 @@
 
 use super::messages::{Edits, UserEdit};
 use std::collections::BTreeSet;
-use zooid_config::internal::{MemberSources, Policy, logins_with};
-use zooid_config::{Config, SaslConfig, check_reloadable};
+use zooid_config::{Config, MemberSources, Policy, SaslConfig, check_reloadable};
 use zooid_sasl::{Users, users};
 
 pub(super) const SASL_PROVIDER_KEY: &str = "authProvider.sasl";
@@ -83,13 +82,17 @@ pub(super) fn user_names(
 /// Whether the JAAS file gives the server a Kerberos key for clients. An invalid file gives none.
 pub(super) fn has_kerberos(sasl: &SaslConfig) -> bool {
     // `None` leaves out the password file. These credentials serve no login, so any seed will do.
-    logins_with(sasl, None, users::Seed::default()).is_ok_and(|it| it.kerberos.is_some())
+    sasl.logins_with(None, &Default::default(), users::Seed::default())
+        .map_err(|error| error.to_string())
+        .is_ok_and(|it| it.kerberos.is_some())
 }
 
 /// Returns the users that the JAAS file or `superPassword` defines. An invalid file has none: validation reports its error.
 pub(super) fn jaas_users(sasl: &SaslConfig) -> BTreeSet<String> {
     // `None` leaves out the password file. Only the names are used, so any seed will do.
-    let users = logins_with(sasl, None, users::Seed::default())
+    let users = sasl
+        .logins_with(None, &Default::default(), users::Seed::default())
+        .map_err(|error| error.to_string())
         .unwrap_or_default()
         .users;
     users

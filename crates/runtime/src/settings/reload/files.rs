@@ -12,8 +12,7 @@
 use crate::security::file_modes::{NOT_OWNER, OTHERS, restrict, secrets_in};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use zooid_config::OVERRIDES_FILE;
-use zooid_config::internal::{EDITS_FILE, LAST_READ_FILE, SavedFiles, USERS_FILE};
+use zooid_config::{EDITS_FILE, LAST_READ_FILE, OVERRIDES_FILE, SavedFiles, USERS_FILE};
 use zooid_store::AtomicFile;
 
 /// A file whose content must change.

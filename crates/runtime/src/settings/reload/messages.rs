@@ -27,7 +27,7 @@ pub struct Edits {
     pub(crate) defaults: BTreeSet<String>,
     /// Whether `None` only ends a local override, and leaves the policy in force.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_policy: bool,
+    pub keeps_policy: bool,
 }
 
 /// A SASL user's new password hashes, or its removal.
@@ -99,7 +99,7 @@ pub struct Plan {
     pub fingerprint: String,
     /// `None` from a release that ignores the policy.
     #[serde(default)]
-    pub(crate) policy: Option<PolicyPlan>,
+    pub policy: Option<PolicyPlan>,
 }
 
 /// What a member contributes to a change of the policy.
@@ -150,4 +150,12 @@ pub struct LockedOutClient {
     pub users: Vec<String>,
     /// The nodes that are deleted when its session expires.
     pub ephemerals: usize,
+}
+
+impl Edits {
+    /// Turns the `--unset` of `key` into an override of its line with `default`.
+    pub fn unset_to_default(&mut self, key: &str, default: &str) {
+        (self.settings).insert(key.to_owned(), Some(default.to_owned()));
+        self.defaults.insert(key.to_owned());
+    }
 }

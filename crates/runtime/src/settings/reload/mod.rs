@@ -33,9 +33,8 @@ use std::collections::BTreeSet;
 use std::hash::RandomState;
 use std::sync::Arc;
 use validation::{ReloadRequest, ValidatedReload, changed_log_level, outdates_invitations};
-use zooid_config::ActiveValues;
-use zooid_config::internal::{MemberConfig, MemberSources, Policy};
-use zooid_node::internal::{AccessChange, policy_state};
+use zooid_config::{ActiveValues, MemberConfig, MemberSources, Policy};
+use zooid_node::AccessChange;
 
 /// The ID of a reload that follows a committed policy. No command reverts one.
 const NO_RELOAD_ID: u64 = 0;
@@ -266,7 +265,7 @@ impl Reloader {
 
 /// Returns the policy, and the running configuration under it.
 fn running_config(server: &Server) -> (Arc<Policy>, MemberConfig) {
-    let (policy, running) = policy_state(&server.shared).snapshot();
+    let (policy, running) = server.shared.policy.snapshot();
     let running = running.expect("the first pass has passed the configuration to the engine");
     (policy, running)
 }
@@ -276,7 +275,7 @@ fn replace_sources(server: &Server, sources: MemberSources) -> Arc<MemberSources
     let (_, mut running) = running_config(server);
     let sources = Arc::new(sources);
     running.sources = sources.clone();
-    policy_state(&server.shared).configure(&server.shared, running);
+    server.shared.policy.configure(&server.shared, running);
     sources
 }
 
@@ -291,7 +290,7 @@ fn activate(server: &Server, new: MemberConfig, keys: &BTreeSet<String>) -> Resu
     if let Some(control) = changed_log_level(server.config(), &new.config, keys) {
         control.configure(new.config.messages.level.as_deref());
     }
-    policy_state(&server.shared).configure(&server.shared, new);
+    server.shared.policy.configure(&server.shared, new);
     Ok(())
 }
 

@@ -18,9 +18,7 @@ use crate::security::logins;
 use crate::state::Server;
 use std::sync::Arc;
 use std::time::Instant;
-use zooid_config::internal::{MemberConfig, MemberSources, Policy, parse_extensions};
-use zooid_config::{ActiveValues, Config};
-use zooid_node::internal::policy_state;
+use zooid_config::{ActiveValues, Config, MemberConfig, MemberSources, Policy};
 use zooid_node::throttle::ConnectionThrottle;
 
 /// Passes the startup configuration to the engine, which from then on applies the policy to it.
@@ -34,7 +32,7 @@ pub(super) fn start(server: &Server, values: ActiveValues) -> SettingsState {
     }
     let member = MemberConfig::new(config.clone(), values);
     let state = SettingsState::at_start(config, member.sources.clone());
-    policy_state(shared).configure(shared, member);
+    shared.policy.configure(shared, member);
     state
 }
 
@@ -77,7 +75,7 @@ pub(super) fn reconcile(server: &Server, old: &SettingsState) -> SettingsState {
 
 /// Returns the policy, if the server's own files may include it: it is known to be committed, and the member is not closed.
 fn committed_policy(server: &Server) -> Option<Arc<Policy>> {
-    let state = policy_state(&server.shared);
+    let state = &server.shared.policy;
     let policy = state.current();
     // `is_running` means that the server is standalone or has a leader. Otherwise the tree can lack changes or have uncommitted
     // ones. The policy is read again, because an uncommitted one could have been replaced just before the server began to run.
@@ -88,7 +86,7 @@ fn committed_policy(server: &Server) -> Option<Arc<Policy>> {
 
 /// Updates `state` with the sources and the configuration in force, and with the stamps of their files.
 fn observe_config(server: &Server, state: &mut SettingsState) {
-    let sources = policy_state(&server.shared).sources();
+    let sources = server.shared.policy.sources();
     state.set_sources(sources.expect("`start` has passed the sources to the engine"));
     // `access_version` rises with each change of the configuration, and is read before it. A change between the two reads is
     // then not missed: the next pass sees a newer version.
@@ -155,13 +153,12 @@ fn update_components(server: &Server, old: &Config, new: &Config) {
     if let Some(auditor) = shared.auditor.get() {
         auditor.reload(&new.settings);
     }
-    let extensions = Arc::new(parse_extensions(new));
+    let extensions = Arc::new(new.parse_extensions());
     *server.extensions.write() = extensions.clone();
     shared
         .capacity
         .set_max_tree_bytes(memory_limit::for_tree(&extensions));
-    zooid_node::internal::leader_priority(shared)
-        .set(zooid_config::internal::leader_priority(&extensions));
+    shared.leader_priority.set(extensions.leader_priority);
     let client_memory_budget = &server.room;
     client_memory_budget.configure(new, &extensions);
     // A new throttle forgets the tokens that clients have used, so an unchanged one stays.

@@ -12,11 +12,10 @@ use super::edits::{has_kerberos, jaas_users};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, fs};
-use zooid_config::internal::{
+use zooid_config::{
     ChangeSet, Lines, MemberConfig, OverriddenLine, Policy, SECRET_PASSWORDS_KEY, comparable_hash,
-    parse_extensions, secret_passwords,
 };
-use zooid_health::internal::AccessReport;
+use zooid_health::AccessReport;
 
 /// The key of all changed users in [`AccessReport::local_changes`].
 pub(crate) const USERS: &str = "users";
@@ -188,7 +187,7 @@ fn login_rules(running: &MemberConfig, policy: &Policy) -> BTreeMap<String, Stri
     };
     // Extensions are the settings without a field in `Config`. Each administrator has a name and the hash of its credential,
     // of which eight characters suffice for a comparison.
-    let administrators = parse_extensions(config).administrators.into_iter();
+    let administrators = config.parse_extensions().administrators.into_iter();
     let administrators = administrators.map(|(hash, name)| format!("{name}:{hash:.8}"));
     let super_digest = settings
         .super_digest
@@ -215,7 +214,7 @@ fn login_rules(running: &MemberConfig, policy: &Policy) -> BTreeMap<String, Stri
     ];
     let mut rules = BTreeMap::from(rules.map(|(name, value)| (name.to_owned(), value)));
     // Release 0.1.2 lacks this setting. It is listed only when it is on, so that such members otherwise get the same fingerprint.
-    if secret_passwords(&parse_extensions(config)) == Some(true) {
+    if config.parse_extensions().secret_passwords == Some(true) {
         rules.insert(SECRET_PASSWORDS_KEY.to_owned(), "true".to_owned());
     }
     rules

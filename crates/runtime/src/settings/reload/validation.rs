@@ -18,9 +18,8 @@ use crate::settings::{log_level, preflight};
 use crate::state::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
-use zooid_config::internal::{MemberConfig, MemberSources, Policy};
-use zooid_config::{Config, ReloadedConfig, Warning};
-use zooid_node::internal::AccessChange;
+use zooid_config::{Config, MemberConfig, MemberSources, Policy, ReloadedConfig, Warning};
+use zooid_node::AccessChange;
 use zooid_store::OsFileSystem;
 
 /// The number of locked-out clients that one member names.

@@ -11,12 +11,13 @@ use crate::tasks::inbox::MemberInput;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedSender;
 use zooid_node::capacity::Level;
-use zooid_node::internal::{LargeWrite, SpaceProvider};
+use zooid_node::{LargeWrite, SpaceProvider};
 use zooid_store::purge::{Retention, verify};
 use zooid_store::{DataDirs, FileSystem, StoreError};
 

@@ -6,7 +6,6 @@ use crate::resources::memory_limit;
 use crate::storage::space::{self, FULL_BYTES};
 use std::time::{Duration, Instant};
 use zooid_node::disk::Disk;
-use zooid_node::internal::queued_writes;
 use zooid_store::DataDirs;
 use zooid_store::log::MAX_UNSYNCED;
 
@@ -53,7 +52,7 @@ impl LogGate {
 
     /// Whether the next step of `disk` must wait. Call it between batches.
     pub(super) fn must_pause(&mut self, disk: &Disk, logged_bytes: u64, now: Instant) -> bool {
-        if queued_writes(disk).next().is_none() {
+        if disk.queued_writes().next().is_none() {
             return false;
         }
         if now < self.valid_until && (self.is_paused || self.fits(disk, logged_bytes)) {
@@ -66,7 +65,7 @@ impl LogGate {
             self.measure(logged_bytes);
         }
         self.is_paused = !self.fits(disk, logged_bytes)
-            && queued_writes(disk).flatten().sum::<u64>()
+            && disk.queued_writes().flatten().sum::<u64>()
                 < memory_limit::at_most(MAX_QUEUED_BYTES, 4) as u64;
         if self.is_paused {
             self.valid_until = now + PAUSE_INTERVAL;
@@ -106,9 +105,9 @@ impl LogGate {
             return true;
         };
         let free = volume.free.saturating_sub(logged_bytes - logged_before);
-        let needs_file = disk.log_file().is_none() || queued_writes(disk).next() == Some(None);
+        let needs_file = disk.log_file().is_none() || disk.queued_writes().next() == Some(None);
         let mut batch_bytes = 0;
-        for len in queued_writes(disk).map_while(|len| len) {
+        for len in disk.queued_writes().map_while(|len| len) {
             if free >= AMPLE_BYTES || batch_bytes >= MAX_UNSYNCED / 2 {
                 break;
             }

@@ -17,7 +17,7 @@ const BLOCK_BYTES: u64 = 512;
 
 /// Whether the volume of `dir` would not be low after a write of `bytes`. One that cannot be measured
 /// has no room.
-pub(crate) fn has_room(dir: &Path, bytes: u64) -> bool {
+pub fn has_room(dir: &Path, bytes: u64) -> bool {
     measure(dir, &[]).is_ok_and(|volume| !volume.is_low(bytes, Level::Normal))
 }
 

@@ -12,7 +12,6 @@ use zooid_http::{Caller, PeerCertificates, axum};
 use zooid_node::acl::grants;
 use zooid_node::administrators::Credential;
 use zooid_node::auth::{self, SUPER, certified};
-use zooid_node::internal::{policy_state, subtree_acls};
 use zooid_proto::admin::HTTP_USER;
 use zooid_proto::client::AuthPacket;
 use zooid_proto::records::{Acl, Id};
@@ -157,7 +156,11 @@ impl Credentials {
 
     fn require_root_permissions(&self, server: &Server) -> Result<(), AccessRejection> {
         // A snapshot has the nodes of every application, whatever the ACL of the root says.
-        if subtree_acls(&server.shared).is_some_and(|it| it.rules().any(|it| !it.is_trial)) {
+        if server
+            .shared
+            .subtree_acls()
+            .is_some_and(|it| it.rules().any(|it| !it.is_trial))
+        {
             return Err(SHARED_ENSEMBLE);
         }
         let (settings, ids) = (server.shared.settings(), &self.header);
@@ -215,7 +218,7 @@ async fn authorize(
     let credentials = Credentials::of(server, &request)
         .await
         .ok_or(UNAUTHENTICATED)?;
-    if credentials.administrator.is_none() && policy_state(&server.shared).is_closed() {
+    if credentials.administrator.is_none() && server.shared.policy.is_closed() {
         return Err(CLOSED);
     }
     Ok(CallerInfo {

@@ -19,8 +19,7 @@ use crate::admin::context::CommandContext;
 use crate::admin::listing;
 use crate::admin::query::decoded;
 use crate::admin::value::Fields;
-use crate::api;
-use crate::console;
+use crate::{api, console};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -41,8 +40,7 @@ use zooid_http::{AcceptedProtocols, Caller, HttpServer, Options, axum};
 use zooid_runtime::Server;
 use zooid_runtime::net::listen::BoundPort;
 use zooid_runtime::net::rejection_log::RejectionLogLimiter;
-use zooid_runtime::resources::descriptors;
-use zooid_runtime::resources::memory_limit;
+use zooid_runtime::resources::{descriptors, memory_limit};
 pub use zooid_runtime::state::SnapshotTransferMetrics;
 
 /// The error of a command that requires a serving server.
@@ -159,7 +157,7 @@ async fn metrics(
 ) -> Response {
     let is_administrator = access::has_administrator_secret(&admin.server, &request).await;
     let asked = request.uri.query().map(str::to_owned);
-    zooid_runtime::internal::scrape(admin.server.clone(), asked, is_administrator).await
+    zooid_runtime::admin::scrape::respond(admin.server.clone(), asked, is_administrator).await
 }
 
 async fn liveness(State(admin): State<Arc<AdminState>>) -> Response {

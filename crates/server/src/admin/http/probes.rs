@@ -11,7 +11,7 @@ pub(super) type ProbeResult = Result<String, String>;
 
 /// Whether the core is running. A restart would not help a member that recovers, waits or is foreign.
 pub(super) fn liveness(server: &Server) -> ProbeResult {
-    match zooid_runtime::internal::has_core_exited(server) {
+    match server.has_core_exited() {
         false => Ok("lives".to_owned()),
         true => Err("this server is shutting down".to_owned()),
     }
@@ -21,8 +21,8 @@ pub(super) fn liveness(server: &Server) -> ProbeResult {
 pub(super) fn is_ready(server: &Server) -> ProbeResult {
     let shared = &server.shared;
     if shared.is_serving() || shared.is_running() {
-        if zooid_node::internal::policy_state(shared).is_closed() {
-            return Err(zooid_health::internal::REFUSES_CLIENTS.to_owned());
+        if shared.policy.is_closed() {
+            return Err(zooid_health::REFUSES_CLIENTS.to_owned());
         }
         return Ok(format!("serves as {}", member::mode(server)));
     }

@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::io::{self, BufReader, Seek};
 use std::path::Path;
-use zooid_config::internal::Policy;
+use zooid_config::Policy;
 use zooid_proto::Jute;
-use zooid_proto::internal::is_policy;
 use zooid_proto::records::Acl;
+use zooid_proto::reserved::is_policy;
 use zooid_store::files::unfinished;
 use zooid_store::snapshot::{SnapshotEncoder, SnapshotNode, SnapshotSink, read_any};
 

@@ -24,10 +24,8 @@ use zooid_http::{FileBody, axum, save};
 use zooid_node::auth::SUPER;
 use zooid_node::capacity::Level;
 use zooid_node::transfer::IncomingSnapshot;
-use zooid_proto::internal::POLICY;
 use zooid_proto::records::Acl;
-use zooid_proto::reserved::ADMINISTRATORS;
-use zooid_runtime::internal;
+use zooid_proto::reserved::{ADMINISTRATORS, POLICY};
 use zooid_runtime::storage::space;
 use zooid_runtime::tasks::inbox::RestoreRequest;
 use zooid_store::files::unfinished;
@@ -118,7 +116,7 @@ pub(super) async fn snapshot(
         // Open before a purge can remove it.
         let mut file = File::open(&taken.path)?;
         if hides_hashes && shared.tree.read().get(POLICY).is_some() {
-            require_room(internal::has_room(&dir, taken.len))?;
+            require_room(zooid_runtime::has_room(&dir, taken.len))?;
             (file, taken.len) = redacted_copy(file, &dir)?;
         }
         Ok::<_, io::Error>((taken, file))
@@ -192,7 +190,7 @@ pub(super) async fn restore(
     if !server.config().snapshot.serialize_last_processed_zxid {
         return status_response(command, StatusCode::INTERNAL_SERVER_ERROR);
     }
-    if internal::is_member(server) {
+    if server.is_member() {
         let why = "an ensemble member cannot be restored over HTTP: take a backup with `zooid backup`, stop all \
              members, and run `zooid restore` on one (docs/guides/restore.md)";
         return response_with_reason(command, StatusCode::CONFLICT, why);
@@ -280,7 +278,7 @@ async fn install_upload(
         done,
     };
     let stopped = || io::Error::other("this server is stopping");
-    internal::restore(server, restored);
+    server.restore(restored);
     is_done.await.map_err(|_| stopped())?;
     Ok(zxid)
 }

@@ -58,9 +58,8 @@ use zooid_node::{ConnWaker, feed};
 use zooid_proto::client::Empty;
 use zooid_proto::zxid::counter;
 use zooid_proto::{OpCode, path};
-use zooid_runtime::Server;
-use zooid_runtime::internal::{OpenStream, count_denied_read, register_stream};
 use zooid_runtime::resources::memory_limit;
+use zooid_runtime::{OpenStream, Server};
 use zooid_tree::visit::is_below;
 
 /// The threads that read files. Each task reads one page, so readers take turns.
@@ -303,7 +302,8 @@ async fn changes(
         _ => Cursor::end_of(ring.head().unwrap_or(0)),
     };
     for prefix in &subscription.prefixes {
-        count_denied_read(&api.server, "changes", prefix, &subscription.ids);
+        api.server
+            .count_denied_read("changes", prefix, &subscription.ids);
     }
     let stream = OpenStream {
         peer: principal.peer,
@@ -316,7 +316,7 @@ async fn changes(
         streams,
         ring,
         _guard: guard,
-        _registration: register_stream(&api.server, stream),
+        _registration: api.server.register_stream(stream),
         subscription,
         cursor,
         state,

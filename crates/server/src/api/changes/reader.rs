@@ -22,8 +22,7 @@ use zooid_model::api::changes::StreamEnd;
 use zooid_model::id::HexId;
 use zooid_node::feed;
 use zooid_proto::zxid::counter;
-use zooid_runtime::internal;
-use zooid_runtime::internal::read_permissions;
+use zooid_runtime::security::visibility::ReadPermissions;
 
 /// The maximum interval between two events.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -52,7 +51,7 @@ pub(super) struct Reader {
     pub(super) streams: Arc<ChangeStreamState>,
     pub(super) ring: Arc<PageRing>,
     pub(super) _guard: ReaderGuard,
-    pub(super) _registration: internal::StreamRegistration,
+    pub(super) _registration: zooid_runtime::StreamRegistration,
     pub(super) updates: watch::Receiver<u64>,
     pub(super) subscription: Subscription,
     pub(super) cursor: Cursor,
@@ -170,7 +169,8 @@ impl Reader {
                 self.catch_up = None;
                 continue;
             };
-            let visibility = read_permissions(&self.streams.server.shared, &self.subscription.ids);
+            let visibility =
+                ReadPermissions::on(&self.streams.server.shared, &self.subscription.ids);
             let ahead = self
                 .catch_up
                 .as_ref()
@@ -196,7 +196,7 @@ impl Reader {
     /// which continues the same history.
     fn is_restored(&self) -> bool {
         let server = &self.streams.server;
-        !internal::is_member(server) && server.shared.feed.snapshots() != self.replaced
+        !server.is_member() && server.shared.feed.snapshots() != self.replaced
     }
 
     /// Fails if the cursor stays ahead of this member. The reader would otherwise resume in the middle of another
@@ -215,7 +215,7 @@ impl Reader {
         };
         let since = *self.ahead.get_or_insert_with(Instant::now);
         // A standalone server cannot lag.
-        match internal::is_member(server) && since.elapsed() < LAG_TIMEOUT {
+        match server.is_member() && since.elapsed() < LAG_TIMEOUT {
             true => Ok(()),
             false => Err(StreamError::Missing {
                 after: cursor.zxid,

@@ -13,7 +13,7 @@ use zooid_history::NodeMode;
 use zooid_node::ServerState;
 use zooid_proto::records::{Acl, Stat};
 use zooid_proto::zxid::counter;
-use zooid_runtime::internal::read_permissions;
+use zooid_runtime::security::visibility::ReadPermissions;
 use zooid_tree::visit::TraversalStep;
 use zooid_tree::{AclId, EphemeralType, NodeRef, Traversal, Tree};
 
@@ -52,7 +52,7 @@ impl TreeScan {
         check(shared, shared.generation())?;
         let (tops, visibility) = (
             subscription.prefixes.iter(),
-            read_permissions(shared, &subscription.ids),
+            ReadPermissions::on(shared, &subscription.ids),
         );
         let tops = tops.filter(|top| {
             let parent = tree.get(super::acl_index::parent(top));
@@ -98,7 +98,7 @@ impl TreeScan {
         if counter(last) != 0 {
             self.upto = last;
         }
-        let (visibility, mut acls) = (read_permissions(shared, &subscription.ids), 0);
+        let (visibility, mut acls) = (ReadPermissions::on(shared, &subscription.ids), 0);
         for _ in 0..STEP_NODES {
             let node = match self.visit.next(&tree) {
                 TraversalStep::End => return Ok(false),

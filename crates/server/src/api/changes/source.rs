@@ -12,7 +12,6 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 use zooid_backup::lineage::Ancestry;
 use zooid_backup::payload_time;
-use zooid_history::internal::for_reading_after;
 use zooid_history::{
     LocalLog, LogItem, ReadError, ReadItem, Snapshot, Storage, TimeSeekResult, TransactionReader,
 };
@@ -21,7 +20,6 @@ use zooid_node::{ConnWaker, LogAppend, ServerState};
 use zooid_proto::Reader;
 use zooid_proto::zxid::counter;
 use zooid_runtime::Server;
-use zooid_runtime::internal;
 use zooid_store::snapshot::{SnapshotMeta, SnapshotNode, SnapshotSink};
 use zooid_store::{OsFileSystem, StoreError};
 use zooid_tree::SnapshotWalk;
@@ -277,7 +275,7 @@ pub(super) fn check_ancestry(server: &Server, zxid: i64) -> Result<(), StreamErr
     match server.lineage()?.check_zxid(zxid, head) {
         Ancestry::Ancestor => Ok(()),
         // A member may still catch up with the cursor. A standalone server cannot lag.
-        Ancestry::Ahead if internal::is_member(server) => Ok(()),
+        Ancestry::Ahead if server.is_member() => Ok(()),
         Ancestry::Ahead | Ancestry::Diverged | Ancestry::Unknown => {
             Err(StreamError::Diverged(zxid))
         }
@@ -382,7 +380,7 @@ impl BaseIndex {
             SourceStart::After(zxid) => {
                 check_ancestry(server, zxid)?;
                 // Each reader that moves to a new member comes here, so it must not list the whole backup.
-                let recent = for_reading_after(storage, zxid)?;
+                let recent = storage.for_reading_after(zxid)?;
                 match BaseIndex::load(server, &recent, zxid, true, with_tree) {
                     // An older snapshot can stand in for one that is damaged.
                     Err(StreamError::Missing { .. }) if has_snapshot_upto(&recent, zxid) => {

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use zooid_model::api::changes::ChangeKind;
 use zooid_proto::records::Id;
-use zooid_runtime::internal::{has_subtree_acls, may_reach};
 use zooid_tree::visit::is_below;
 
 /// A reader's request and identities.
@@ -98,7 +97,7 @@ impl Subscription {
         };
         if let Some(disclosure) = disclosure
             && seen == 0
-            && !has_subtree_acls(visibility)
+            && !visibility.has_subtree_acls()
             && self.prefixes == ["/"]
         {
             return page.text(self.data, disclosure).bytes.clone();
@@ -138,12 +137,12 @@ fn under_subtree_acls(
     change: &Change,
     disclosure: ChangeVisibility,
 ) -> Option<ChangeVisibility> {
-    if may_reach(visibility, prefix, &change.path) {
+    if visibility.may_reach(prefix, &change.path) {
         return Some(disclosure);
     }
     // Listing the parent reveals creations and deletions, and nothing else.
     let is_listed = matches!(change.kind, ChangeKind::Create | ChangeKind::Delete)
-        && may_reach(visibility, prefix, parent(&change.path));
+        && visibility.may_reach(prefix, parent(&change.path));
     is_listed.then_some(ChangeVisibility::Name)
 }
 

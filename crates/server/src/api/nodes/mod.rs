@@ -21,7 +21,7 @@ use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
 use std::sync::Arc;
 use zooid_http::axum;
-use zooid_proto::internal::is_guarded;
+use zooid_proto::reserved::is_guarded;
 use zooid_proto::{ErrorCode, JuteError, text};
 
 pub(super) fn routes() -> Router<Arc<ApiState>> {

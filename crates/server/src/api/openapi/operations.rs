@@ -12,7 +12,7 @@ use utoipa::openapi::{
     Content, HeaderBuilder, KnownFormat, ObjectBuilder, RefOr, Required, ResponseBuilder, Schema,
     SchemaFormat,
 };
-use zooid_history::internal::ReplayResult;
+use zooid_history::ReplayResult;
 use zooid_model::api::AclEntry;
 use zooid_model::api::backups::{Backups, Preview};
 use zooid_model::api::changes::{ChangeEvent, Heartbeat, StateEvent, StreamEnd};

@@ -8,8 +8,8 @@ use rcgen::{
 };
 use std::collections::BTreeSet;
 use zooid_client::acl::open;
-use zooid_runtime::internal::{AclEntry, PolicyUpdate, UpdatePolicy};
 use zooid_runtime::security::admin_token::AdminToken;
+use zooid_runtime::{AclEntry, PolicyUpdate, UpdatePolicy};
 use zooid_tls::{Settings, StoreFile};
 
 /// The data of `/private`.

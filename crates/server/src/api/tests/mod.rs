@@ -104,7 +104,7 @@ impl TestServer {
         let (loaded, values) = loaded.unwrap_or_else(|error| panic!("{error}"));
         let config = loaded.config;
         let (stop, signal) = oneshot::channel();
-        let stopped = tokio::spawn(crate::internal::serve(config, values, async move {
+        let stopped = tokio::spawn(crate::serve_process(config, values, async move {
             let _ = signal.await;
         }));
         let started = Instant::now();

@@ -6,7 +6,6 @@ use crate::api::visibility::ReadPermissions;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use zooid_backup::internal::{catalog_at, extend_outline, outline};
 use zooid_backup::{Archive, BackupError, Catalog, PointInTime, TimelineEntry};
 use zooid_history::{ChainError, RestoreAction, RestorePreview, replay_chain};
 use zooid_http::axum::http::StatusCode;
@@ -15,9 +14,7 @@ use zooid_model::api::backups::{
     Span,
 };
 use zooid_model::id::HexId;
-use zooid_runtime::Server;
-use zooid_runtime::backup;
-use zooid_runtime::internal::may_reach;
+use zooid_runtime::{Server, backup};
 
 /// How long a listing is reused. Listing an object store costs time and money.
 const LISTING_TTL: Duration = Duration::from_secs(10);
@@ -62,13 +59,13 @@ impl BackupListingCache {
             .take()
             .filter(|(_, expires)| started < *expires);
         let extended = match known {
-            Some((known, expires)) => extend_outline(archive, &known)?.zip(Some(expires)),
+            Some((known, expires)) => archive.extend_outline(&known)?.zip(Some(expires)),
             None => None,
         };
         let (catalog, expires) = match extended {
             Some(extended) => extended,
             None => {
-                let catalog = outline(archive)?;
+                let catalog = archive.outline()?;
                 let ttl = (started.elapsed() * OUTLINE_TTL_FACTOR).min(MAX_OUTLINE_TTL);
                 (catalog, Instant::now() + ttl)
             }
@@ -190,13 +187,13 @@ pub(super) fn preview(
     };
     let unreadable = |error: BackupError| failed(&error);
     let archive = backup::open(config).map_err(unreadable)?;
-    let keys = zooid_backup::internal::keys_of(&archive);
+    let keys = archive.keys();
     if keys.encrypt() && !keys.decrypt() {
         let why = "the backup is encrypted, and this server has only the public key. For a preview, run \
                    `zooid restore --dry-run` with the secret key's --key-file";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
     }
-    let catalog = catalog_at(&archive, at, None).map_err(unreadable)?;
+    let catalog = archive.catalog_at(at, None).map_err(unreadable)?;
     let chain = catalog.chain(at, None).map_err(unreadable)?;
     // The old tree needs its own limit: after a mass deletion it is much larger than the live one.
     let target = replay_chain(&archive, &chain, Some(limit)).map_err(|error| match error {
@@ -219,7 +216,7 @@ pub(super) fn preview(
             let why = "the server's data were replaced during the preview: retry";
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, why));
         }
-        let report = &mut |path: &str, action| match may_reach(visibility, "/", path) {
+        let report = &mut |path: &str, action| match visibility.may_reach("/", path) {
             true => summary.add(path, action),
             false => has_hidden_changes = true,
         };

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
-use zooid_health::internal::{PolicyWait, observations_mut};
 use zooid_health::{
-    DigestMismatchBaseline, HealthState, MemberSample, MemberVerdict, ServerReport, Survey, Verdict,
+    DigestMismatchBaseline, HealthState, MemberSample, MemberVerdict, PolicyWait, ServerReport,
+    Survey, Verdict, observations_mut,
 };
 use zooid_model::api::members::{self as wire, EnsembleState, MemberReport, ServerKind};
 use zooid_model::id::HexId;

@@ -18,12 +18,11 @@ mod session_history;
 mod sessions;
 pub(super) mod subtree_acl;
 
-use super::ApiState;
 use super::context::RequestContext;
 use super::problem::Problem;
 use super::query::Query;
-use super::response;
 use super::visibility::ReadPermissions;
+use super::{ApiState, response};
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -42,7 +41,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use zooid_backup::{PointInTime, PointInTimeError};
-use zooid_history::internal::{QUERY_PARAMETERS, Query as HistoryQuery};
+use zooid_history::{QUERY_PARAMETERS, Query as HistoryQuery};
 use zooid_http::axum;
 use zooid_model::id::parse_id;
 use zooid_proto::path;
@@ -404,7 +403,8 @@ async fn compute<T: Send + 'static>(
     let found = spawn_blocking(move || {
         let server = &context.api.server;
         let ids = context.principal.all_ids();
-        let visibility = zooid_runtime::internal::read_permissions(&server.shared, &ids);
+        let visibility =
+            zooid_runtime::security::visibility::ReadPermissions::on(&server.shared, &ids);
         let found = build(server, &visibility)?;
         Ok((context, found))
     });

@@ -10,13 +10,13 @@ use crate::api::problem::Problem;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use zooid_client::{Security, Tls};
-use zooid_health::internal::{MemberRecords, ReadSessions, SessionEvidence};
+use zooid_health::{MemberRecords, ReadSessions, SessionEvidence};
 use zooid_model::api::session_history::SessionHistory;
 use zooid_model::id::HexId;
-use zooid_node::internal::is_local_token;
 use zooid_proto::admin::AdminSecret;
+use zooid_runtime::admin::peer_queries::client_ports;
 use zooid_runtime::control::Operation;
-use zooid_runtime::internal::{client_ports, read_sessions};
+use zooid_runtime::read_sessions;
 
 /// The limit for connecting to another member, and again for its reply.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ fn ensemble_secret(context: &RequestContext) -> Result<AdminSecret, String> {
     let credential = context.credentials.administrator.as_ref();
     let secret = presented_secret(&context.headers).and_then(|it| it.parse().ok());
     match (credential, secret) {
-        (Some(credential), Some(secret)) if !is_local_token(credential) => Ok(secret),
+        (Some(credential), Some(secret)) if !credential.is_local_token() => Ok(secret),
         _ => Err(
             "not asked: log in with a secret from `zooid admin add`, or use `zooid session show`"
                 .to_owned(),

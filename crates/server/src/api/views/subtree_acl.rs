@@ -4,10 +4,9 @@ use crate::api::visibility::ReadPermissions;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zooid_model::api::AclEntry;
+use zooid_node::SubtreeRule;
 use zooid_node::acl::masked;
-use zooid_node::internal::{SubtreeRule, subtree_acls};
 use zooid_runtime::Server;
-use zooid_runtime::internal::may_reach;
 
 /// The subtree ACLs that cover a path.
 #[derive(Serialize, ToSchema)]
@@ -33,13 +32,13 @@ pub(super) fn covering(
     visibility: &ReadPermissions<'_>,
     path: &str,
 ) -> CoveringRules {
-    let may_read = may_reach(visibility, path, path);
+    let may_read = visibility.may_reach(path, path);
     let describe = |rule: &SubtreeRule| CoveringRule {
         path: rule.path.clone(),
         trial: rule.is_trial,
         acl: may_read.then(|| masked(&rule.acl).iter().map(AclEntry::from).collect()),
     };
-    let acls = subtree_acls(&server.shared);
+    let acls = server.shared.subtree_acls();
     let rules = (acls.iter()).flat_map(|acls| [acls.enforced(path), acls.trial(path)]);
     CoveringRules {
         rules: rules.flatten().map(describe).collect(),

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zooid_config::internal::{MembershipChoice, StoredVersions, choose_membership};
+use zooid_config::{MembershipChoice, StoredVersions, choose_membership};
 use zooid_proto::provenance::{Position, RecoveryCause};
-use zooid_zab::internal::{
-    DataReport, Eligibility, OwnHosts, VotingEvidence, is_unlogged_proposal, reconcile,
+use zooid_zab::{
+    DataReport, Eligibility, OwnHosts, PeerSettings, Proposal, RecoveredPeerState, VotingEvidence,
+    is_unlogged_proposal, reconcile,
 };
-use zooid_zab::{PeerSettings, Proposal, RecoveredPeerState};
 
 use super::scenario::{Hosts, Mutation, SPARE, each, line, membership, sid};
 use super::state::{Config, Disk, TxnKind};

@@ -1,11 +1,11 @@
 //! Defines the steps of the model: elections, transactions, edits and storage faults.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use stateright::{Model, Property};
-use zooid_proto::internal::begin_detour;
 use zooid_proto::provenance::{Provenance, RecoveryCause};
 use zooid_proto::zxid::{self, make};
 use zooid_zab::mutations::RepairSafeguard;
@@ -502,7 +502,7 @@ impl State {
         }
         provenance.serve_alone(last);
         if provenance.standalone_after.is_some() {
-            begin_detour(&mut provenance.timeline, last + 1, &[id]);
+            provenance.timeline.begin_detour(last + 1, &[id]);
         }
         disk.set_provenance(&provenance);
         let kind = TxnKind::Write;

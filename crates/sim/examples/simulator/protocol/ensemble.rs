@@ -509,7 +509,7 @@ fn label(stream: &Stream) -> Label {
             _ => "report",
         },
         (Event::Received(_, packet), _) => match int(packet, 0) {
-            Some(zooid_zab::internal::LOGGED) => "LOGGED",
+            Some(zooid_zab::LOGGED) => "LOGGED",
             Some(number @ 1..=kind::INFORM_AND_ACTIVATE) => kind::name(number),
             _ => "packet",
         },

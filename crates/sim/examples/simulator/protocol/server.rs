@@ -6,7 +6,6 @@ use std::sync::Arc;
 use zooid_proto::quorum::{PacketDecoder, kind};
 use zooid_proto::zxid::make;
 use zooid_proto::{Jute, OpCode, Writer};
-use zooid_zab::internal::{completed_barrier, request_barrier};
 use zooid_zab::java::JavaRelease;
 use zooid_zab::{
     ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerOutput,
@@ -262,7 +261,7 @@ impl Step<'_> {
             }
             Request::Barrier => {
                 self.process.barrier = Some(sent);
-                return request_barrier(&mut self.process.peer, sent.number as u64);
+                return self.process.peer.request_barrier(sent.number as u64);
             }
         };
         let request = LearnerRequest {
@@ -293,7 +292,7 @@ impl Step<'_> {
                 self.execute(effect);
             }
         }
-        let completed = completed_barrier(&self.process.peer);
+        let completed = self.process.peer.completed_barrier();
         let is_complete = |sent: &mut Sent| completed == Some(sent.number as u64);
         if let Some(sent) = self.process.barrier.take_if(is_complete) {
             self.answer(sent);

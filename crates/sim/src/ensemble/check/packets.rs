@@ -7,7 +7,7 @@ use std::fmt::Display;
 use zooid_proto::quorum::kind::SESSION_DEADLINES;
 use zooid_proto::quorum::{LeaderPacket, LearnerPacket, Limits, PacketDecoder};
 use zooid_proto::zxid::{counter, epoch};
-use zooid_zab::internal::{LOGGED, REQUEST_LOGGED};
+use zooid_zab::{LOGGED, REQUEST_LOGGED};
 
 use super::order::follows;
 use crate::ensemble::history::digest;

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use zooid_node::conn::{ConnFlow, FlowAction};
 use zooid_node::cost::{Cost, RateLimit};
-use zooid_node::internal::{RequestSink, RequestSource};
 use zooid_node::{Conn, ConnHandle, ConnWaker};
 use zooid_proto::records::Id;
 

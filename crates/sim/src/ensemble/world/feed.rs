@@ -10,15 +10,13 @@ use std::sync::Arc;
 
 use zooid_node::ConnWaker;
 use zooid_node::feed::{CommitFeedReader, Event};
-use zooid_proto::internal::predecessor;
 use zooid_proto::txn::{LogEntry, Txn};
 use zooid_proto::zxid::counter;
 use zooid_store::FileSystem;
 use zooid_store::tail::{LogRangeItem, LogRangeReader};
 use zooid_zab::Proposal;
 
-use super::Simulation;
-use super::serving;
+use super::{Simulation, serving};
 use crate::dice::{SimRng, hash};
 use crate::ensemble::history::HistoryId;
 use crate::ensemble::volume::Volume;
@@ -202,7 +200,7 @@ impl Simulation {
     fn is_gap_undetectable(&mut self, s: usize, txn: &Proposal) -> bool {
         let provenance = self.process(s).shared.provenance.latest();
         let timeline = provenance.unwrap_or_default().timeline;
-        let previous = predecessor(&timeline, txn.zxid, &txn.bytes);
+        let previous = timeline.predecessor(txn.zxid, &txn.bytes);
         counter(txn.zxid) == 1 && previous.is_none_or(|zxid| counter(zxid) == 0)
     }
 }

@@ -1,6 +1,6 @@
 //! Gives each server the membership that it starts with, and tracks who votes.
 
-use zooid_config::internal::{
+use zooid_config::{
     CARRIED_OVER, MembershipChoice, StoredVersions, choose_membership, list_as_observer,
 };
 use zooid_proto::members::{Membership, Role};

@@ -5,36 +5,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zooid_node::disk::DiskJob;
-use zooid_node::internal::{Submission, encode_log};
 use zooid_node::member::{Member, MemberOutput};
 use zooid_node::startup::{OpenedData, Redundancy, StartupOptions};
 use zooid_node::transfer::{IncomingSnapshot, OutgoingSnapshot};
-use zooid_node::{ClockReading, ServerState, Settings};
+use zooid_node::{ClockReading, ServerState, Settings, Submission, encode_log};
 use zooid_proto::zxid::counter;
 use zooid_store::layout::DirLocks;
 use zooid_tree::{Tree, TreeOptions};
-use zooid_zab::internal::{set_awaits_all_voters, set_stored_membership};
 use zooid_zab::{
     ConnId, DataState, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
     RecoveredPeerState, Role,
 };
 
-use super::LinkId;
 use super::clients::ServerTerm;
 use super::condition::Condition;
 use super::connections::ServerSocket;
 use super::feed::FeedChecker;
 use super::health::ServerHistory;
 use super::scrub::PRESENCE_INTERVAL_US;
-use super::{Event, Simulation, serving};
+use super::{Event, LinkId, Simulation, serving};
 use crate::dice::hash;
 use crate::ensemble::check::access::User;
 use crate::ensemble::disk::{Disk, OpenStorage, PendingDiskOp};
 use crate::ensemble::durable_state::DurableState;
 use crate::ensemble::episode::CrashTrigger;
 use crate::ensemble::history::{EMPTY, HistoryId};
-use crate::ensemble::plan::DriverGuarantee;
-use crate::ensemble::plan::{MemberImplementation as Kind, Plan};
+use crate::ensemble::plan::{DriverGuarantee, MemberImplementation as Kind, Plan};
 
 /// A machine with a disk, and the process on it if there is one.
 pub(super) struct Server {
@@ -348,9 +344,9 @@ impl Simulation {
         options.is_unused_restore = restore_epoch.is_some();
         let stored = self.servers[s].disk.volume.memberships.last_key_value();
         if let Some((_, Some(stored))) = stored.filter(|_| self.profile.has_read_only_config) {
-            set_stored_membership(&mut options, stored.to_string());
+            options.stored_membership = Some(stored.to_string());
         }
-        set_awaits_all_voters(&mut options, self.servers[s].disk.volume.was_reset);
+        options.awaits_all_voters = self.servers[s].disk.volume.was_reset;
         shared.storage.configure(&mut options);
         let peer = new_peer(&self.plan, s, boot, &options, now);
         if fast_failover && self.profile.linearizable_reads {

@@ -1,15 +1,13 @@
 //! Surveys the simulated servers as `zooid status` would, with the reports that the server itself builds.
 
-use zooid_health::internal::{MemberFacts, Observation, SurveyBuilder};
 use zooid_health::{
-    ProbeFailure, ServerImplementation, ServerReport, Survey, Version, current_memberships,
+    MemberFacts, Observation, ProbeFailure, ServerImplementation, ServerReport, Survey,
+    SurveyBuilder, Version, current_memberships,
 };
 use zooid_proto::members::Membership;
-use zooid_zab::internal::quorum_view;
 use zooid_zab::{Role, Status};
 
-use super::Simulation;
-use super::serving;
+use super::{Simulation, serving};
 
 /// Which servers the operator's command can query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +58,7 @@ impl Simulation {
         let peer = process.member.peer();
         let facts = MemberFacts {
             status: &peer.status(),
-            view: &quorum_view(peer),
+            view: &peer.quorum_view(),
             membership: &Membership::parse(&peer.config(), true).expect("a peer has valid members"),
             is_running: serving(process.role) && !process.stopping,
             is_read_only: false,

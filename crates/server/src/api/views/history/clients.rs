@@ -4,8 +4,8 @@ use super::HistoryPage;
 use crate::api::context::RequestContext;
 use crate::api::views::{is_administrator, session_history};
 use std::collections::HashSet;
-use zooid_health::internal::MAX_SESSIONS;
-use zooid_history::internal::{ReplayRecord, ReplayResult};
+use zooid_health::MAX_SESSIONS;
+use zooid_history::{ReplayRecord, ReplayResult};
 use zooid_model::api::session_history::SessionClient;
 use zooid_model::id::HexId;
 

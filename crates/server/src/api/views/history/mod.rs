@@ -115,8 +115,8 @@ impl VisibleRange {
         visibility: &ReadPermissions<'_>,
         path: &str,
     ) -> Result<VisibleRange, Problem> {
-        zooid_runtime::internal::count_denied_read(server, "history", path, visibility.ids());
-        if !zooid_runtime::internal::may_reach(visibility, path, path) {
+        server.count_denied_read("history", path, visibility.ids());
+        if !visibility.may_reach(path, path) {
             return Err(ErrorCode::NoAuth.into());
         }
         let tree = server.shared.tree.read();

@@ -4,13 +4,11 @@ use crate::api::changes::{ReadRestrictions, path_hash};
 use crate::api::visibility::ReadPermissions;
 use std::cell::RefCell;
 use std::sync::Arc;
-use zooid_history::internal::{ReadAccess, ReplaySource};
-use zooid_history::{EffectKind, parts};
+use zooid_history::{EffectKind, ReadAccess, ReplaySource, parts};
 use zooid_node::acl::masked;
 use zooid_proto::Jute as _;
 use zooid_proto::records::Acl;
 use zooid_runtime::Server;
-use zooid_runtime::internal::may_reach;
 
 /// The number of denying ACL changes that are remembered. Beyond it, the last ACL of every deleted node counts as unknown.
 const MAX_RESTRICTIONS: usize = 100_000;
@@ -95,7 +93,7 @@ impl<'a> PastAccess<'a> {
 impl ReadAccess for PastAccess<'_> {
     fn may_read(&self, path: &str, czxid: i64, acl: &[Acl<'_>], zxid: i64) -> bool {
         self.visibility.allows(acl)
-            && may_reach(self.visibility, path, path)
+            && self.visibility.may_reach(path, path)
             && self.last_acl_allows(path, czxid, zxid)
     }
 

@@ -7,18 +7,16 @@ use crate::api::visibility::ReadPermissions;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use zooid_history::internal::{
+use zooid_history::{
     BudgetExceeded, Query, ReadAccess, ReplayBudget, ReplayRecord, ReplayResult, ReplaySource,
-    UnavailablePoint, UndoRefusal,
+    SizeLimit, TransactionNotFound, UnavailablePoint, UndoRefusal,
 };
-use zooid_history::{SizeLimit, TransactionNotFound};
 use zooid_http::axum::http::StatusCode;
 use zooid_model::api::json_len;
 use zooid_node::auth::SUPER;
 use zooid_node::{ServingMode, feed};
 use zooid_proto::ErrorCode;
 use zooid_runtime::Server;
-use zooid_runtime::internal::{count_denied_read, may_reach};
 use zooid_runtime::resources::memory_limit;
 
 /// The most nodes in the trees of one replay.
@@ -109,10 +107,10 @@ fn require_present_access(
     visibility: &ReadPermissions<'_>,
     path: &str,
 ) -> Result<(), Problem> {
-    count_denied_read(server, "history", path, visibility.ids());
+    server.count_denied_read("history", path, visibility.ids());
     let tree = server.shared.tree.read();
     let is_readable = (tree.get(path)).is_none_or(|node| visibility.may_read(&tree, node));
-    match is_readable && may_reach(visibility, path, path) {
+    match is_readable && visibility.may_reach(path, path) {
         true => Ok(()),
         false => Err(Problem::from(ErrorCode::NoAuth).with_detail(format!(
             "permission denied for {path}: its ACL or a subtree ACL does not let you read it"
@@ -200,7 +198,7 @@ fn problem(error: &anyhow::Error) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zooid_history::internal::Record;
+    use zooid_history::Record;
 
     #[test]
     fn a_full_response_drops_the_oldest_of_a_log_and_fails_any_other_result() {

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use std::sync::Arc;
 use zooid_http::axum;
 use zooid_node::audit::{AuditEntry, Operation, Outcome};
-use zooid_runtime::internal::record_close;
+use zooid_runtime::record_close;
 use zooid_runtime::tasks::local_client;
 
 pub(in crate::api::views) async fn close(context: &RequestContext, id: i64) -> Result<(), Problem> {

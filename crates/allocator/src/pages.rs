@@ -1,6 +1,4 @@
 //! Makes jemalloc return freed memory to the operating system.
-//!
-//! These items are not offered to other programs, and any release may change them.
 #![allow(unsafe_code)]
 
 use std::ptr::null_mut;
