@@ -29,14 +29,10 @@ mod reports;
 mod sections;
 mod syntax;
 
-pub use keys::lookup::{is_key, nearest};
-pub use keys::registry::{
-    SettingScope, SupportLevel, UnimplementedFeature, UnsupportedKeyPolicy, ValueType,
-};
-pub use keys::released_keys::{KeySpec, find};
+pub use keys::lookup::{find, is_key, nearest};
+pub use keys::registry::{KeySpec, SettingScope, SupportLevel, ValueType};
 pub use keys::security_keys::is_unknown_security_key;
-pub use keys::table::MANUAL_NAMES;
-pub use keys::table::released::{KEYS, Key};
+pub use keys::table::{KEYS, Key, MANUAL_NAMES};
 pub use load::configured_membership;
 pub use load::read_membership;
 pub use load::{
@@ -73,7 +69,6 @@ pub use sections::backup::{BackupConfig, BackupWriterChoice};
 pub use sections::config::{Config, FourLetterWords, LogConfig, PurgeConfig, SnapshotConfig};
 pub use sections::ensemble::EnsembleConfig;
 pub use sections::ensemble::MembershipError;
-pub use sections::extensions::Extensions;
 pub use sections::metrics::{MetricsConfig, MetricsProvider};
 pub use sections::quorum_sasl::{
     AcceptedPeerCredentials, MemberLogin, MembersSasl, QuorumCredentialsFile,
@@ -86,9 +81,7 @@ pub use sections::stored_membership::{
     list_as_observer, membership_file, read_stored_versions, stored_members, void_marker,
     void_versions,
 };
-pub use sections::tls::{
-    ClientAuth, ClientsTls, MembersTls, OutboundStores, StoreConfig, TlsConfig,
-};
+pub use sections::tls::{ClientAuth, ClientsTls, MembersTls, StoreConfig, TlsConfig};
 pub use syntax::input::{BYTE_ORDER_MARK, encoding_problem};
 pub use zooid_proto::Compression;
 pub use zooid_proto::members::{ClientAddress, Member, MemberAddress, Membership, Role};

@@ -179,7 +179,7 @@ pub fn check_founder(config: &Config) -> Option<Finding> {
     // A member that has joined later lists itself as an observer.
     let own = kept.configured.members.get(&config.my_id?)?;
     let may_found = own.role == Role::Participant
-        && (config.db_autocreate || config.parse_extensions().autocreates_with_all_voters);
+        && (config.db_autocreate || config.autocreates_with_all_voters);
     (may_found && listed < current).then(|| {
         Finding::new(
             Level::Note,

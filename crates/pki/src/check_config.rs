@@ -37,13 +37,8 @@ pub fn check(path: &Path, sources: ConfigSources, report: &mut Report) {
     let Some(mut context) = load(path, "members", &tls.tls, report) else {
         return;
     };
-    if let Some(stores) = config.parse_extensions().members_outbound {
-        let Some(outbound) = load(
-            path,
-            "members (outgoing)",
-            &stores.apply_to(&tls.tls),
-            report,
-        ) else {
+    if let Some(outbound) = &tls.outbound {
+        let Some(outbound) = load(path, "members (outgoing)", outbound, report) else {
             return;
         };
         context = context.with_outbound(outbound);

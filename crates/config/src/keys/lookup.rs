@@ -4,14 +4,14 @@ use crate::keys::table::{KEYS, Key, KeySpec, MANUAL_NAMES};
 
 impl Key {
     /// The entry of the table for this key.
-    pub(crate) fn spec(self) -> &'static KeySpec {
+    pub fn spec(self) -> &'static KeySpec {
         &KEYS[self as usize]
     }
 }
 
 /// Looks up a `zoo.cfg` key, or a full property name for [`SettingScope::CommandLine`]. An exact match
 /// takes precedence over a key family.
-pub(crate) fn find(name: &str) -> Option<&'static KeySpec> {
+pub fn find(name: &str) -> Option<&'static KeySpec> {
     let family = |spec: &&KeySpec| spec.name.ends_with('*');
     let exact = KEYS.iter().find(|spec| !family(spec) && spec.matches(name));
     exact.or_else(|| KEYS.iter().find(|spec| family(spec) && spec.matches(name)))

@@ -2,7 +2,6 @@
 
 pub(crate) mod lookup;
 pub(crate) mod registry;
-pub(crate) mod released_keys;
 pub(crate) mod secrets;
 pub(crate) mod security_keys;
 pub(crate) mod table;

@@ -1,18 +1,29 @@
 //! Describes configuration keys, and looks up their names and parses their values.
 
+use crate::keys::table::Key;
 use crate::syntax::java;
 
-/// One entry of the table in `table.rs`, identified by a `K`. [`crate::KeySpec`] describes the fields.
+/// One entry of the table in `table.rs`.
 #[derive(Debug)]
-pub(crate) struct Entry<K> {
-    pub key: K,
+pub struct KeySpec {
+    /// The key's identifier.
+    pub key: Key,
+    /// The section of the table that contains the key.
     pub section: &'static str,
+    /// The name in `zoo.cfg`, or the full property name for [`SettingScope::CommandLine`]. A trailing `*`
+    /// matches any suffix, and `[quorum.]` marks an optional part.
     pub name: &'static str,
+    /// Where Apache ZooKeeper reads it from.
     pub form: SettingScope,
+    /// The type of the value.
     pub kind: ValueType,
+    /// The default as text; empty when there is none or when it is computed.
     pub default: &'static str,
+    /// Unit and bounds, in words. It ends with `unset: …` if leaving the key out differs from setting the default.
     pub unit: &'static str,
+    /// How Zooid supports the key.
     pub class: SupportLevel,
+    /// A one-sentence description.
     pub doc: &'static str,
 }
 
@@ -75,35 +86,6 @@ pub enum SupportLevel {
     Honoured,
     /// The key is accepted but has no effect, for the given reason.
     NoEffect(&'static str),
-    /// The key belongs to an unimplemented feature. No key uses this now, but callers may match on
-    /// it.
-    NotYet(UnimplementedFeature, UnsupportedKeyPolicy),
-}
-
-/// A feature that is not built yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UnimplementedFeature {
-    /// TLS for clients and members.
-    Tls,
-    /// SASL for clients and members.
-    Sasl,
-    /// The HTTP admin server.
-    Admin,
-    /// The Prometheus exporter.
-    Metrics,
-    /// The audit log.
-    Audit,
-    /// Authentication providers other than `ip` and `digest`.
-    Auth,
-}
-
-/// The behaviour when a key of an unimplemented feature has a non-default value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UnsupportedKeyPolicy {
-    /// The server starts and logs a warning.
-    Warn,
-    /// The server does not start, because ignoring the key would weaken the requested protection.
-    Refuse,
 }
 
 /// A value read by its [`ValueType`].
@@ -122,12 +104,12 @@ pub(crate) enum ParseFailurePolicy {
     Default,
 }
 
-/// Released keys with a misleading name, and a standard name for each.
+/// Keys with a misleading name, and a standard name for each.
 const ALIASES: &[(&str, &str)] = &[("backup.place", "backup.location")];
 
-impl<K> Entry<K> {
+impl KeySpec {
     /// Returns all names of this entry. A key family keeps its `*`.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         match self.name.split_once("[quorum.]") {
             Some((before, after)) => {
                 vec![
@@ -169,7 +151,7 @@ impl<K> Entry<K> {
     }
 
     /// Returns the system properties that Apache ZooKeeper reads, highest precedence first.
-    pub(crate) fn properties(&self) -> Vec<String> {
+    pub fn properties(&self) -> Vec<String> {
         let prefixed = self
             .names()
             .into_iter()
@@ -183,7 +165,7 @@ impl<K> Entry<K> {
     }
 
     /// Whether the value must not be shown.
-    pub(crate) fn secret(&self) -> bool {
+    pub fn secret(&self) -> bool {
         let name = self.name.to_ascii_lowercase();
         name.ends_with("password") || name.ends_with("superdigest")
     }
@@ -277,20 +259,6 @@ impl<K> Entry<K> {
             None
         } else {
             self.parse(self.default).ok()
-        }
-    }
-}
-
-impl UnimplementedFeature {
-    /// The feature in words, to be followed by "not built yet".
-    pub fn text(self) -> &'static str {
-        match self {
-            UnimplementedFeature::Tls => "TLS",
-            UnimplementedFeature::Sasl => "SASL",
-            UnimplementedFeature::Admin => "the HTTP admin server",
-            UnimplementedFeature::Metrics => "the Prometheus exporter",
-            UnimplementedFeature::Audit => "the audit log",
-            UnimplementedFeature::Auth => "this authentication provider",
         }
     }
 }

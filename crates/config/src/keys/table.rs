@@ -4,16 +4,11 @@
 //! default, the unit and bounds, the support in Zooid, and the description. The unit ends with
 //! `default: …` if the default is computed, and with `unset: …` if Zooid's default is not that column's.
 //! `Only in Zooid` in a description marks a key that a migration may add.
-//!
-//! A new entry goes at the end of its section and starts with `+`, which keeps it out of the released,
-//! exhaustive [`Key`](crate::Key). Its value goes in [`Extensions`](crate::Extensions).
 
-use crate::keys::registry::Entry;
+pub(crate) use crate::keys::registry::KeySpec;
 use crate::keys::registry::SettingScope::*;
 use crate::keys::registry::SupportLevel::*;
 use crate::keys::registry::ValueType::*;
-
-pub(crate) type KeySpec = Entry<Key>;
 
 const THREADS: &str = "the runtime sizes its own threads";
 const PIPELINE: &str = "Zooid has no such stage in its pipeline";
@@ -38,43 +33,13 @@ const STATISTICS: &str = "metricsProvider.hottest lists the busiest paths instea
 macro_rules! keys {
     ($($section:literal {
         $($id:ident, $name:literal, $form:expr, $kind:expr, $default:literal, $unit:literal, $class:expr, $doc:literal;)*
-        $(+ $(#[$only:meta])? $new:ident, $($column:expr),+;)*
     })*) => {
         /// Identifies an entry of the table.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub(crate) enum Key { $($($id,)* $($(#[$only])? $new,)*)* }
+        pub enum Key { $($(#[doc = $doc] $id,)*)* }
 
         /// All keys, in the order of the manual.
-        pub(crate) static KEYS: &[KeySpec] = &[$(
-            $(spec!($section, $id, $name, $form, $kind, $default, $unit, $class, $doc),)*
-            $($(#[$only])? spec!($section, $new, $($column),+),)*
-        )*];
-
-        /// The entries without a `+`.
-        pub(crate) mod released {
-            use super::*;
-            use crate::KeySpec;
-
-            /// Identifies a configuration key. Keys that are newer than this enum have no variant.
-            #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-            pub enum Key { $($(#[doc = $doc] $id,)*)* }
-
-            /// The keys that have a [`Key`], in the order of the manual.
-            pub static KEYS: &[KeySpec] =
-                &[$($(spec!($section, $id, $name, $form, $kind, $default, $unit, $class, $doc),)*)*];
-
-            impl Key {
-                pub(crate) fn in_table(self) -> super::Key {
-                    match self { $($(Key::$id => super::Key::$id,)*)* }
-                }
-            }
-        }
-    };
-}
-
-macro_rules! spec {
-    ($section:expr, $id:ident, $name:expr, $form:expr, $kind:expr, $default:expr, $unit:expr, $class:expr, $doc:expr) => {
-        KeySpec {
+        pub static KEYS: &[KeySpec] = &[$($(KeySpec {
             key: Key::$id,
             section: $section,
             name: $name,
@@ -84,7 +49,7 @@ macro_rules! spec {
             unit: $unit,
             class: $class,
             doc: $doc,
-        }
+        },)*)*];
     };
 }
 
@@ -100,7 +65,6 @@ keys! {
         DatadirAutocreate, "datadir.autocreate", Property, Bool, "true", "", Honoured, "Creates missing data directories at startup. If false, a missing directory is an error.";
         DbAutocreate, "db.autocreate", Property, Bool, "true", "true, false, all-voters; unset: all-voters", Honoured, "Whether empty members found an ensemble without the file `initialize`: with a quorum (true), only with all voters, or never (false).";
         AvailabilityZone, "availabilityZone", Property, Text, "", "", Honoured, "Availability zone that this server reports to ClickHouse; see [clickhouse.md](../guides/clickhouse.md). Only in Zooid.";
-        + #[cfg(test)] TestPassword, "test.password", Property, Text, "", "", Honoured, "Stands for a new key in this crate's tests.";
     }
     "Transaction log and snapshots" {
         PreAllocSize, "preAllocSize", Property, DecimalLong, "65536", "KiB; 0 or less: off", Honoured, "Block size in which transaction log files are preallocated.";
@@ -122,7 +86,7 @@ keys! {
         CommitLogCount, "commitLogCount", Property, DecimalInt, "500", "proposals, at least 500; unset: 100000", Honoured, "Maximum lag, in committed proposals, from which a member catches up without a snapshot. Up to 32 MiB of proposals are cached in memory, and the rest are read from the log.";
         SnapshotSizeFactor, "snapshotSizeFactor", Property, Double, "0.33", "0 to 1; 0: no limit; negative: off; unset: 0.33, but never below commitLogCount", Honoured, "Maximum lag, as a fraction of the snapshot size, from which a member catches up from the on-disk log. Zooid compares transaction and node counts; Apache ZooKeeper compares file sizes.";
         AllowDiscontinuousProposals, "test.allowDiscontinuousProposals", Property, Bool, "false", "", NoEffect("a gap in the log is never accepted"), "Disables the check that zxids are consecutive. For tests.";
-        + DirectLogWrites, "directLogWrites", Property, Bool, "true", "", Honoured, "Writes the log with `O_DIRECT` and `O_DSYNC` on ext4 and XFS. With `false`, uses the page cache and `fdatasync`. Both are durable. Only in Zooid.";
+        DirectLogWrites, "directLogWrites", Property, Bool, "true", "", Honoured, "Writes the log with `O_DIRECT` and `O_DSYNC` on ext4 and XFS. With `false`, uses the page cache and `fdatasync`. Both are durable. Only in Zooid.";
     }
     "Sessions and client connections" {
         MinSessionTimeout, "minSessionTimeout", File, Int, "-1", "ms; -1: 2 ticks", Honoured, "Minimum negotiated session timeout.";
@@ -160,8 +124,8 @@ keys! {
         ContainerMaxPerMinute, "znode.container.maxPerMinute", CommandLine, Int, "10000", "nodes a minute", Honoured, "Maximum deletion rate of container and TTL nodes.";
         ContainerMaxNeverUsed, "znode.container.maxNeverUsedIntervalMs", CommandLine, Long, "0", "ms; 0: never", Honoured, "Time after which a container node that never had a child is deleted.";
         EnforceQuota, "enforceQuota", Property, Bool, "false", "", Honoured, "Rejects writes that exceed a hard quota.";
-        + MaxTreeBytes, "maxTreeBytes", Property, DecimalLong, "", "bytes, at least 1048576; 0: no limit; default: 85% of the memory less 48 MiB, but at least half", Honoured, "Memory for nodes, ACLs and sessions. When no quorum has room, writes that add data fail with error -125. Only in Zooid.";
-        + MaxIdentities, "maxIdentities", Property, StrictInt, "256", "identities, at least 16", Honoured, "Maximum number of identities per connection. Their names may total 4 KiB times this number. Only in Zooid.";
+        MaxTreeBytes, "maxTreeBytes", Property, DecimalLong, "", "bytes, at least 1048576; 0: no limit; default: 85% of the memory less 48 MiB, but at least half", Honoured, "Memory for nodes, ACLs and sessions. When no quorum has room, writes that add data fail with error -125. Only in Zooid.";
+        MaxIdentities, "maxIdentities", Property, StrictInt, "256", "identities, at least 16", Honoured, "Maximum number of identities per connection. Their names may total 4 KiB times this number. Only in Zooid.";
     }
     "Request pipeline and throttling" {
         GlobalOutstandingLimit, "globalOutstandingLimit", Property, Int, "1000", "requests", Honoured, "Maximum number of requests in flight. Above it, the server stops reading from connections.";
@@ -238,8 +202,8 @@ keys! {
         FollowerNodelay, "follower.nodelay", CommandLine, OnlyIf("true"), "true", "", NoEffect("small packets are always sent at once"), "TCP_NODELAY on the learner's side.";
         ForceSnapshotSync, "forceSnapshotSync", Property, Bool, "false", "", Honoured, "Always synchronises members with a snapshot.";
         InitialZxid, "testingonly.initialZxid", Property, DecimalLong, "", "", Honoured, "For tests of the zxid rollover: each epoch that this member leads ends as early as if its counter had started at this value. The zxids still start at 1.";
-        + ConditionalCommit, "conditionalCommit", Property, Bool, "true", "", Honoured, "While this member leads, lets a follower apply a write as soon as both have logged it. If false, a write through a follower takes one more round trip, and reads without `sync` are as fresh as on Apache ZooKeeper. Only in Zooid.";
-        + LeaderPriority, "leaderPriority", Property, StrictInt, "0", "0 or more", Honoured, "The leader hands over to a voter with a higher value, once that has been healthy for 30 s. Requires fastFailover. Only in Zooid.";
+        ConditionalCommit, "conditionalCommit", Property, Bool, "true", "", Honoured, "While this member leads, lets a follower apply a write as soon as both have logged it. If false, a write through a follower takes one more round trip, and reads without `sync` are as fresh as on Apache ZooKeeper. Only in Zooid.";
+        LeaderPriority, "leaderPriority", Property, StrictInt, "0", "0 or more", Honoured, "The leader hands over to a voter with a higher value, once that has been healthy for 30 s. Requires fastFailover. Only in Zooid.";
     }
     "Observers" {
         SyncEnabled, "syncEnabled", File, Bool, "true", "", Honoured, "Makes an observer write its log and snapshots to disk. Otherwise it stores only the last snapshot that it received, and fetches the rest after a restart.";
@@ -282,9 +246,9 @@ keys! {
         KerberosMinReLoginTime, "kerberos.minReLoginTimeMs", Property, Long, "60000", "ms", NoEffect(KERBEROS), "Minimum interval between Kerberos logins.";
         Kinit, "kinit", Property, Path, "/usr/bin/kinit", "", NoEffect(KERBEROS), "Command that renews tickets.";
         ServerRealm, "zookeeper.server.realm", CommandLine, Text, "", "", Honoured, "Realm of the other members, unless quorum.auth.kerberos.servicePrincipal includes one. Defaults to this member's realm.";
-        + KerberosShutdownTimeout, "kerberos.shutdownTimeoutMs", Property, Text, "", "ms", NoEffect(KERBEROS), "Shutdown timeout of the thread that renews tickets.";
-        + Administrators, "administrators", Property, Text, "", "NAME:HASH,...; HASH is the SHA-256 of the secret, in hexadecimal", Honoured, "Administrators in addition to those of zooid admin add. Only in Zooid.";
-        + SecretPasswords, "session.secretPasswords", Property, Bool, "", "default: true on a secured ensemble", Honoured, "Derives the passwords of new sessions from a replicated secret, so that no client can take over another's session; see [Session passwords](security.md#session-passwords). Only in Zooid.";
+        KerberosShutdownTimeout, "kerberos.shutdownTimeoutMs", Property, Text, "", "ms", NoEffect(KERBEROS), "Shutdown timeout of the thread that renews tickets.";
+        Administrators, "administrators", Property, Text, "", "NAME:HASH,...; HASH is the SHA-256 of the secret, in hexadecimal", Honoured, "Administrators in addition to those of zooid admin add. Only in Zooid.";
+        SecretPasswords, "session.secretPasswords", Property, Bool, "", "default: true on a secured ensemble", Honoured, "Derives the passwords of new sessions from a replicated secret, so that no client can take over another's session; see [Session passwords](security.md#session-passwords). Only in Zooid.";
     }
     "SASL between members" {
         QuorumSaslEnable, "quorum.auth.enableSasl", File, Bool, "false", "", Honoured, "Enables SASL authentication between members. The JAAS file lists the accepted credentials.";
@@ -324,15 +288,15 @@ keys! {
         SslAuthProvider, "ssl.authProvider", Property, Text, "x509", "", Honoured, "Scheme that authenticates TLS clients.";
         FipsMode, "fips-mode", Property, Bool, "true", "", NoEffect(JVM), "Uses the Java platform's own trust manager.";
         RejectRenegotiation, "jdk.tls.rejectClientInitiatedRenegotiation", CommandLine, Bool, "true", "", NoEffect(JVM), "Rejects client-initiated renegotiation.";
-        + SslServerTrustStoreLocation, "ssl.[quorum.]server.trustStore.location", Property, Path, "", "", Honoured, "Trust store for incoming connections, instead of trustStore. Since ZooKeeper 3.10.";
-        + SslServerTrustStorePassword, "ssl.[quorum.]server.trustStore.password", Property, Text, "", "", Honoured, "Password of that trust store.";
-        + SslServerTrustStorePasswordPath, "ssl.[quorum.]server.trustStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password.";
-        + SslServerTrustStoreType, "ssl.[quorum.]server.trustStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that trust store.";
-        + SslClientKeyStoreLocation, "ssl.[quorum.]client.keyStore.location", Property, Path, "", "", Honoured, "Key store for outgoing connections, instead of keyStore. Since ZooKeeper 3.10.";
-        + SslClientKeyStorePassword, "ssl.[quorum.]client.keyStore.password", Property, Text, "", "", Honoured, "Password of that key store.";
-        + SslClientKeyStorePasswordPath, "ssl.[quorum.]client.keyStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password.";
-        + SslClientKeyStoreType, "ssl.[quorum.]client.keyStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that key store.";
-        + CheckRevocation, "com.sun.net.ssl.checkRevocation", CommandLine, Bool, "false", "", Honoured, "Default of crl in ZooKeeper 3.10. Without crl.files, Zooid logs an error and checks no revocation.";
+        SslServerTrustStoreLocation, "ssl.[quorum.]server.trustStore.location", Property, Path, "", "", Honoured, "Trust store for incoming connections, instead of trustStore. Since ZooKeeper 3.10.";
+        SslServerTrustStorePassword, "ssl.[quorum.]server.trustStore.password", Property, Text, "", "", Honoured, "Password of that trust store.";
+        SslServerTrustStorePasswordPath, "ssl.[quorum.]server.trustStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password.";
+        SslServerTrustStoreType, "ssl.[quorum.]server.trustStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that trust store.";
+        SslClientKeyStoreLocation, "ssl.[quorum.]client.keyStore.location", Property, Path, "", "", Honoured, "Key store for outgoing connections, instead of keyStore. Since ZooKeeper 3.10.";
+        SslClientKeyStorePassword, "ssl.[quorum.]client.keyStore.password", Property, Text, "", "", Honoured, "Password of that key store.";
+        SslClientKeyStorePasswordPath, "ssl.[quorum.]client.keyStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password.";
+        SslClientKeyStoreType, "ssl.[quorum.]client.keyStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that key store.";
+        CheckRevocation, "com.sun.net.ssl.checkRevocation", CommandLine, Bool, "false", "", Honoured, "Default of crl in ZooKeeper 3.10. Without crl.files, Zooid logs an error and checks no revocation.";
     }
     "Four-letter words and admin server" {
         FourLetterWhitelist, "4lw.commands.whitelist", Property, List, "srvr", "words, or *", Honoured, "Enabled four-letter words. `srvr` is always enabled.";
@@ -369,21 +333,21 @@ keys! {
         PathStatsSampleRate, "pathStats.sampleRate", Property, StrictDouble, "0.1", "0 to 1", NoEffect(STATISTICS), "Fraction of requests sampled.";
         PathStatsInitialDelay, "pathStats.initialDelay", Property, Long, "5", "min", NoEffect(STATISTICS), "Delay before the first report.";
         PathStatsDelay, "pathStats.delay", Property, Long, "5", "min", NoEffect(STATISTICS), "Interval between reports.";
-        + MetricsHttpsPort, "metricsProvider.httpsPort", Property, StrictInt, "-1", "0 to 65535; -1: off", Honoured, "HTTPS port of the Prometheus provider. With it, plaintext is served only if httpPort is set, which may be the same port. Since ZooKeeper 3.10, which reads this key and the following ones only from the file.";
-        + MetricsKeyStoreLocation, "metricsProvider.ssl.keyStore.location", Property, Path, "", "", Honoured, "Key store of the HTTPS port.";
-        + MetricsKeyStorePassword, "metricsProvider.ssl.keyStore.password", Property, Text, "", "", Honoured, "Password of that key store.";
-        + MetricsKeyStorePasswordPath, "metricsProvider.ssl.keyStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
-        + MetricsKeyStoreType, "metricsProvider.ssl.keyStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that key store.";
-        + MetricsTrustStoreLocation, "metricsProvider.ssl.trustStore.location", Property, Path, "", "", Honoured, "Trust store for the certificates of scrapers.";
-        + MetricsTrustStorePassword, "metricsProvider.ssl.trustStore.password", Property, Text, "", "", Honoured, "Password of that trust store.";
-        + MetricsTrustStorePasswordPath, "metricsProvider.ssl.trustStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
-        + MetricsTrustStoreType, "metricsProvider.ssl.trustStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that trust store.";
-        + MetricsNeedClientAuth, "metricsProvider.ssl.need.client.auth", Property, Bool, "true", "", Honoured, "Requires a client certificate.";
-        + MetricsWantClientAuth, "metricsProvider.ssl.want.client.auth", Property, Bool, "true", "", Honoured, "Requests a client certificate that is not required, if there is a trust store.";
-        + MetricsProtocols, "metricsProvider.ssl.enabledProtocols", Property, List, "", "TLSv1.2, TLSv1.3", Honoured, "Accepted TLS versions.";
-        + MetricsCiphersuites, "metricsProvider.ssl.ciphersuites", Property, List, "", "", Honoured, "Accepted cipher suites, by their Java names.";
-        + MetricsHttpVersion, "metricsProvider.httpVersion", File, Text, "11", "", NoEffect("the request determines the version"), "HTTP version of the TLS connector.";
-        + MetricsRotateInterval, "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds", File, Text, "60", "s", NoEffect("quantiles cover a fixed window"), "Window of the quantiles.";
+        MetricsHttpsPort, "metricsProvider.httpsPort", Property, StrictInt, "-1", "0 to 65535; -1: off", Honoured, "HTTPS port of the Prometheus provider. With it, plaintext is served only if httpPort is set, which may be the same port. Since ZooKeeper 3.10, which reads this key and the following ones only from the file.";
+        MetricsKeyStoreLocation, "metricsProvider.ssl.keyStore.location", Property, Path, "", "", Honoured, "Key store of the HTTPS port.";
+        MetricsKeyStorePassword, "metricsProvider.ssl.keyStore.password", Property, Text, "", "", Honoured, "Password of that key store.";
+        MetricsKeyStorePasswordPath, "metricsProvider.ssl.keyStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
+        MetricsKeyStoreType, "metricsProvider.ssl.keyStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that key store.";
+        MetricsTrustStoreLocation, "metricsProvider.ssl.trustStore.location", Property, Path, "", "", Honoured, "Trust store for the certificates of scrapers.";
+        MetricsTrustStorePassword, "metricsProvider.ssl.trustStore.password", Property, Text, "", "", Honoured, "Password of that trust store.";
+        MetricsTrustStorePasswordPath, "metricsProvider.ssl.trustStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
+        MetricsTrustStoreType, "metricsProvider.ssl.trustStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that trust store.";
+        MetricsNeedClientAuth, "metricsProvider.ssl.need.client.auth", Property, Bool, "true", "", Honoured, "Requires a client certificate.";
+        MetricsWantClientAuth, "metricsProvider.ssl.want.client.auth", Property, Bool, "true", "", Honoured, "Requests a client certificate that is not required, if there is a trust store.";
+        MetricsProtocols, "metricsProvider.ssl.enabledProtocols", Property, List, "", "TLSv1.2, TLSv1.3", Honoured, "Accepted TLS versions.";
+        MetricsCiphersuites, "metricsProvider.ssl.ciphersuites", Property, List, "", "", Honoured, "Accepted cipher suites, by their Java names.";
+        MetricsHttpVersion, "metricsProvider.httpVersion", File, Text, "11", "", NoEffect("the request determines the version"), "HTTP version of the TLS connector.";
+        MetricsRotateInterval, "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds", File, Text, "60", "s", NoEffect("quantiles cover a fixed window"), "Window of the quantiles.";
     }
     "Watches" {
         WatchManagerName, "watchManagerName", Property, JavaClass, "org.apache.zookeeper.server.watch.WatchManager", "", NoEffect(WATCHES), "Watch manager of Apache ZooKeeper.";
@@ -440,8 +404,8 @@ keys! {
         ServerPrincipal, "zookeeper.server.principal", CommandLine, Text, "", "", NoEffect(JAVA_ONLY), "Principal that the Java client expects of a server.";
         DisableAutoWatchReset, "disableAutoWatchReset", Property, Text, "", "", NoEffect(JAVA_ONLY), "Watches of the Java client after a reconnect.";
         RequestTimeout, "request.timeout", Property, Text, "", "ms", NoEffect(JAVA_ONLY), "Timeout of requests of the Java client.";
-        + ShuffleDnsResponse, "shuffleDnsResponse", Property, Text, "", "", NoEffect(JAVA_ONLY), "Random choice among the addresses of a name in the Java client.";
-        + DnsSrvRefreshInterval, "hostProvider.dnsSrvRefreshIntervalSeconds", Property, Text, "", "s", NoEffect(JAVA_ONLY), "Interval between SRV lookups of the Java client.";
+        ShuffleDnsResponse, "shuffleDnsResponse", Property, Text, "", "", NoEffect(JAVA_ONLY), "Random choice among the addresses of a name in the Java client.";
+        DnsSrvRefreshInterval, "hostProvider.dnsSrvRefreshIntervalSeconds", Property, Text, "", "s", NoEffect(JAVA_ONLY), "Interval between SRV lookups of the Java client.";
     }
 }
 

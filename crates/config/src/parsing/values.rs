@@ -56,25 +56,6 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    /// Collects the value of each key that `property` has one for.
-    pub(crate) fn of_properties<'p>(property: impl Fn(&str) -> Option<&'p str>) -> Values {
-        let mut values = Values::default();
-        for spec in KEYS {
-            for full_name in spec.properties() {
-                if let Some(text) = property(&full_name) {
-                    let name = full_name.strip_prefix("zookeeper.").unwrap_or(&full_name);
-                    let value = Value {
-                        name: name.to_owned(),
-                        text: text.to_owned(),
-                        origin: ValueOrigin::NoFile,
-                    };
-                    values.values.entry(spec.key).or_default().push(value);
-                }
-            }
-        }
-        values
-    }
-
     /// Adds a configuration file. Call this before adding properties, which have lower precedence.
     pub(crate) fn add_file(&mut self, path: &Path, bytes: &[u8]) {
         for Entry { key, value, line } in self.entries(path, bytes) {
@@ -449,7 +430,7 @@ impl Values {
             }
         };
         let reads_as_off = parsed == Some(ParsedValue::Bool(false)) && !means_off(&value.text);
-        // The extensions reject any such value of `SecretPasswords`.
+        // `zooid_keys` rejects any such value of `SecretPasswords`.
         if reads_as_off && REQUIREMENTS.contains(&spec.key) && spec.key != Key::SecretPasswords {
             let text =
                 "only true switches it on, so this would not be enforced: write true or false";

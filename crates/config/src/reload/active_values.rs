@@ -28,6 +28,7 @@ use crate::sections::ensemble::IMPLIED_BY_MEMBERSHIP;
 use crate::sections::read::positive;
 use crate::sections::sasl::{self, SaslConfig};
 use crate::sections::settings::{Settings, check_session_timeouts};
+use crate::sections::zooid_keys;
 
 /// The sources of a running server, and the values that it uses.
 #[derive(Clone)]
@@ -317,6 +318,12 @@ pub(crate) fn rebuild(v: &mut Values, running: &Config) -> Config {
         properties: secrets::hide_values(&v.properties),
         max_client_cnxns: v.int(Key::MaxClientCnxns),
         max_cnxns: positive(v.int(Key::MaxCnxns)),
+        max_identities: zooid_keys::max_identities(v),
+        max_tree_bytes: zooid_keys::max_tree_bytes(v),
+        is_session_bytes_set: v.value(Key::WaitingBytesSession).is_some(),
+        administrators: zooid_keys::administrators(v),
+        secret_passwords: zooid_keys::secret_passwords(v),
+        leader_priority: zooid_keys::leader_priority(v),
         settings: Settings {
             min_session_timeout_ms: new.min_session_timeout_ms,
             max_session_timeout_ms: new.max_session_timeout_ms,

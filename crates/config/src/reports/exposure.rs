@@ -106,7 +106,7 @@ fn hot_paths(config: &Config) -> Option<String> {
     if config.metrics.provider == MetricsProvider::Prometheus && config.metrics.http_port >= 0 {
         places.push(format!("/metrics on port {}", config.metrics.http_port));
     }
-    if let Some((port, tls)) = config.metrics_https()
+    if let Some((port, tls)) = config.metrics.https.clone()
         && tls.client_auth != crate::ClientAuth::Need
     {
         places.push(format!("/metrics on HTTPS port {port}"));

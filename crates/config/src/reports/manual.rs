@@ -30,8 +30,7 @@ const COMMON: [Key; 20] = [
     Key::LogLevel,
 ];
 
-/// The keys that the server reads only to refuse them. The released [`SupportLevel`] is exhaustive,
-/// and has no variant for them.
+/// The keys that the server reads only to refuse them.
 const UNSUPPORTED: [Key; 2] = [Key::SslOcsp, Key::SslContextSupplier];
 
 const INTRODUCTION: &str = "\

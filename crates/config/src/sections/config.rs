@@ -12,20 +12,20 @@ use zooid_proto::words::{FOUR_LETTER_WORDS, KEEPER_WORDS, OPT_IN_WORDS};
 
 use crate::keys::secrets;
 use crate::keys::table::Key;
-use crate::parsing::values::{Values, java_trim};
+use crate::parsing::values::{Values, is_all_voters, java_trim};
 use crate::problem::WarningSeverity;
 use crate::sections::admin::AdminConfig;
 use crate::sections::audit::{AuditConfig, MessagesConfig};
 use crate::sections::backup::BackupConfig;
 use crate::sections::ensemble::{EnsembleConfig, MembershipConfig};
-use crate::sections::extensions::Extensions;
-use crate::sections::metrics::{self, MetricsConfig};
+use crate::sections::metrics::MetricsConfig;
 use crate::sections::quorum_sasl::check_steps;
 use crate::sections::read::{at_least, at_least_one, directory, kib, only, part, port, positive};
 use crate::sections::sasl::{self, SaslConfig};
 use crate::sections::settings::{Settings, check_session_timeouts};
-use crate::sections::tls::{ClientsTls, TlsConfig};
-use crate::syntax::java::{HOUR_MS, time_interval_ms};
+use crate::sections::tls::ClientsTls;
+use crate::sections::zooid_keys;
+use crate::syntax::java::time_interval_ms;
 use crate::{Member, Membership, Role};
 
 part! {
@@ -50,6 +50,8 @@ part! {
         datadir_autocreate: bool = v.bool(Key::DatadirAutocreate),
         /// Whether an empty database may start without the file `initialize`.
         db_autocreate: bool = v.bool(Key::DbAutocreate),
+        /// Whether `db.autocreate` is `all-voters` or unset. Java reads that value as `false`, which is stricter.
+        autocreates_with_all_voters: bool = v.text(Key::DbAutocreate).is_none_or(|it| is_all_voters(&it)),
 
         /// The client port; 0 selects a free port. `None` disables the listener.
         client_port: Option<u16> = place.client_port,
@@ -68,6 +70,18 @@ part! {
         max_client_cnxns: i32 = v.int(Key::MaxClientCnxns),
         /// The total connection limit. `None` means unlimited.
         max_cnxns: Option<u32> = positive(v.int(Key::MaxCnxns)),
+        /// The number of identities that a connection may have.
+        max_identities: u64 = zooid_keys::max_identities(v),
+        /// The memory for the tree, if it is configured. 0 means no limit.
+        max_tree_bytes: Option<u64> = zooid_keys::max_tree_bytes(v),
+        /// Whether `waitingBytes.session` is configured. Its default applies only under memory pressure.
+        is_session_bytes_set: bool = v.value(Key::WaitingBytesSession).is_some(),
+        /// The names of the configured administrators, by the hash of their secret.
+        administrators: BTreeMap<String, String> = zooid_keys::administrators(v),
+        /// Whether new sessions get passwords that only the members can derive, if that is configured.
+        secret_passwords: Option<bool> = zooid_keys::secret_passwords(v),
+        /// The server's availability zone, if one is configured.
+        availability_zone: Option<String> = zooid_keys::availability_zone(v),
 
         /// Session, authorization and limit settings.
         settings: Settings = Settings::read(v, place.ensemble.as_ref()),
@@ -88,8 +102,6 @@ part! {
         admin: AdminConfig = AdminConfig::read(v),
         /// Metrics export.
         metrics: MetricsConfig = MetricsConfig::read(v),
-        /// A copy of `audit.enabled`, for callers that read it here.
-        audit_enabled: bool = v.bool(Key::AuditEnable),
         /// The audit log.
         audit: AuditConfig = AuditConfig::read(v),
         /// The server's log.
@@ -97,6 +109,18 @@ part! {
 
         /// Whether a membership with a single voter runs standalone.
         standalone_enabled: bool = v.bool(Key::StandaloneEnabled),
+        /// Whether a member detects failures quickly and keeps its clients across elections.
+        fast_failover: bool = v.bool(Key::FastFailover),
+        /// The silence after which a member with fast failover suspects another, ms.
+        failure_timeout_ms: u64 = zooid_keys::failure_timeout_ms(v),
+        /// Whether this member, while it leads, offers conditional commit to its followers.
+        conditional_commit: bool = v.bool(Key::ConditionalCommit),
+        /// Whether a member confirms every read with a quorum.
+        linearizable_reads: bool = v.bool(Key::LinearizableReads),
+        /// A leader hands over to a member with a higher one.
+        leader_priority: u32 = zooid_keys::leader_priority(v),
+        /// The zxid counter at which this member, as the leader, ends its epoch.
+        last_counter: u32 = zooid_keys::last_counter(v),
         /// The server ID, from `myid`.
         my_id: Option<i64> = place.my_id,
         /// The membership entry that this server maintains for itself if it discovers its peers.
@@ -123,6 +147,8 @@ part! {
         size_limit_bytes: Option<u64> = kib(v.long(Key::TxnLogSizeLimit)),
         /// Whether the log is synced to disk before a write is acknowledged.
         force_sync: bool = force_sync(v),
+        /// Whether the log bypasses the page cache where that is possible.
+        direct_writes: bool = v.bool(Key::DirectLogWrites),
         /// A sync that takes longer, in ms, is counted and logged.
         fsync_warning_threshold_ms: i64 = v.long(Key::FsyncWarningThreshold),
     }
@@ -134,6 +160,9 @@ part! {
         /// The transaction count that triggers a snapshot, at least 2. The actual threshold lies
         /// between half of this value and the full value.
         snap_count: u32 = at_least(v, Key::SnapCount, 2),
+        /// Whether `snapCount` has a valid value, even its default. If not, snapshots also wait for the
+        /// log to outgrow the last one.
+        snap_count_is_set: bool = v.text(Key::SnapCount).is_some_and(|it| Key::SnapCount.spec().parse(&it).is_ok()),
         /// The log size in bytes that triggers a snapshot, with the same range. `None` disables it.
         size_limit_bytes: Option<u64> = snap_size_limit(v),
         /// The compression of new snapshots.
@@ -150,8 +179,11 @@ part! {
     PurgeConfig(v) {
         /// The number of snapshots to retain, at least 3.
         retain: u32 = at_least(v, Key::SnapRetainCount, 3),
-        /// The purge interval in hours, rounded up; see [`Config::purge_interval`]. `None` disables purging.
-        interval_hours: Option<u32> = purge_hours(v),
+        /// Whether `autopurge.snapRetainCount` is set, even to its default. If not, a nearly full disk
+        /// retains fewer snapshots.
+        retain_is_set: bool = v.value(Key::SnapRetainCount).is_some(),
+        /// The configured purge interval. The first purge runs at startup.
+        interval: Option<Duration> = purge_interval(v),
         /// Whether `autopurge.purgeInterval` is set explicitly, even to 0.
         interval_is_set: bool = v.value(Key::PurgeInterval).is_some(),
     }
@@ -179,43 +211,6 @@ impl Config {
     /// Connections per address; `None`: no limit.
     pub fn client_connection_limit(&self) -> Option<u32> {
         positive(self.max_client_cnxns)
-    }
-
-    /// Parses the settings that have no field here, from fields that a program may have changed.
-    pub fn parse_extensions(&self) -> Extensions {
-        let mut all = Extensions::read(&mut Values::of_properties(|name| self.property(name)));
-        let entries = crate::properties::parse_text(&self.initial_text).unwrap_or_default();
-        let entry = |key: Key| entries.iter().rfind(|entry| entry.key == key.spec().name);
-        // The released field has only hours.
-        all.purge_interval = self.purge.interval_hours.map(u64::from).map(|hours| {
-            let exact =
-                entry(Key::PurgeInterval).and_then(|it| time_interval_ms(java_trim(&it.value)));
-            let exact = exact.filter(|ms| ms.div_ceil(HOUR_MS) == hours);
-            Duration::from_millis(exact.unwrap_or(hours * HOUR_MS))
-        });
-        all.has_snap_retain_count = entry(Key::SnapRetainCount).is_some()
-            || Key::SnapRetainCount.spec().default.parse() != Ok(self.purge.retain);
-        // `--peers` turns `db.autocreate` off without a property.
-        all.autocreates_with_all_voters &=
-            self.db_autocreate || self.property("zookeeper.db.autocreate").is_some();
-        all.has_snap_count |= Key::SnapCount.spec().default.parse() != Ok(self.snapshot.snap_count);
-        all
-    }
-
-    /// Returns the HTTPS port of the Prometheus provider and its TLS settings.
-    pub fn metrics_https(&self) -> Option<(u16, TlsConfig)> {
-        let mut values = Values::of_properties(|name| self.property(name));
-        metrics::https(&mut values, self.metrics.provider)
-    }
-
-    /// Returns a system property, and for a hidden password its real value.
-    pub(crate) fn property(&self, name: &str) -> Option<&str> {
-        let shown = self.properties.get(name)?;
-        let real = self.sasl.properties.0.get(name);
-        match real {
-            Some(real) if shown == secrets::HIDDEN => Some(real),
-            _ => Some(shown),
-        }
     }
 }
 
@@ -249,7 +244,7 @@ pub(crate) fn build(v: &mut Values, file: Option<&Path>, text: &[u8]) -> Config 
     only(v, Key::ElectionAlg, is_3, "only 3 is supported");
     let role = |text: &str| Role::parse(text).is_some();
     only(v, Key::PeerType, role, "expected participant or observer");
-    Extensions::read(v);
+    zooid_keys::check_failover(v);
     check_steps(v);
     crate::sections::auth::check_classes(v);
     let place = MembershipConfig::find(v, file, &data_dir);
@@ -260,7 +255,6 @@ pub(crate) fn build(v: &mut Values, file: Option<&Path>, text: &[u8]) -> Config 
     };
     let config = Config::read(v, source, place);
     check_session_timeouts(v, &config.settings);
-    metrics::https(v, config.metrics.provider);
     check_ports(v, &config);
     check_backup(v, &config);
     let has_secure_port = (config.clients_tls.as_ref()).is_some_and(|tls| tls.port.is_some());
@@ -308,14 +302,14 @@ fn needs(v: &mut Values, key: Key, needed: Key) {
     }
 }
 
-fn purge_hours(v: &mut Values) -> Option<u32> {
+fn purge_interval(v: &mut Values) -> Option<Duration> {
     let Some(ms) = time_interval_ms(&v.text(Key::PurgeInterval)?) else {
         let text =
             "expected a whole number of hours, or one with the unit ms, s, m, h or d, as in 30m";
         v.problem_key(Key::PurgeInterval, text);
         return None;
     };
-    (ms > 0).then(|| u32::try_from(ms.div_ceil(HOUR_MS)).unwrap_or(u32::MAX))
+    (ms > 0).then(|| Duration::from_millis(ms))
 }
 
 fn force_sync(v: &mut Values) -> bool {

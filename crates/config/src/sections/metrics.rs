@@ -15,6 +15,8 @@ part! {
         /// Port of the Prometheus exporter. A value outside 0 to 65535 is preserved as written.
         /// It is -1 if only `httpsPort` is set.
         http_port: i32 = http_port(v),
+        /// The HTTPS port of the Prometheus provider and its TLS settings.
+        https: Option<(u16, TlsConfig)> = https(v, provider),
         /// Whether process metrics and their JVM equivalents are exported.
         export_jvm_info: bool = v.bool(Key::MetricsExportJvmInfo),
         /// Whether to use ZooKeeper 3.10's metric names, in which counters end in `_total`.
@@ -70,7 +72,7 @@ fn http_port(v: &Values) -> i32 {
 }
 
 /// Reads the HTTPS port of the Prometheus provider and its TLS settings.
-pub(crate) fn https(v: &mut Values, provider: MetricsProvider) -> Option<(u16, TlsConfig)> {
+fn https(v: &mut Values, provider: MetricsProvider) -> Option<(u16, TlsConfig)> {
     if provider != MetricsProvider::Prometheus || v.int(Key::MetricsHttpsPort) == -1 {
         return None;
     }

@@ -10,7 +10,7 @@ use zooid_sasl::principal::Rules;
 use zooid_sasl::users::Seed;
 use zooid_sasl::{Service, Users};
 
-use crate::keys::table::{Key, released};
+use crate::keys::table::Key;
 use crate::os;
 use crate::parsing::jvm::SystemProperties;
 use crate::parsing::values::Values;
@@ -74,7 +74,7 @@ impl SaslCredentials {
 #[error("{}: {problem}", .key.spec().name)]
 pub struct SaslCredentialsError {
     /// The responsible key.
-    pub key: released::Key,
+    pub key: Key,
     /// The file and the cause in one line. It contains no secret.
     pub problem: String,
 }
@@ -102,7 +102,7 @@ impl SaslConfig {
 
     /// Returns the content of the password file, if one is configured.
     pub fn read_password_file(&self) -> Result<Option<Vec<u8>>, SaslCredentialsError> {
-        let key = released::Key::SaslPasswordFile;
+        let key = Key::SaslPasswordFile;
         let read = |file| os::read(file).map_err(|error| failed(key, file, error.to_string()));
         self.password_file.as_deref().map(read).transpose()
     }
@@ -120,7 +120,7 @@ impl SaslConfig {
                 .password_file
                 .as_deref()
                 .unwrap_or(Path::new("the policy"));
-            let failed = |problem| failed(released::Key::SaslPasswordFile, file, problem);
+            let failed = |problem| failed(Key::SaslPasswordFile, file, problem);
             let users = Users::read(text, seed).map_err(|error| failed(error.to_string()))?;
             logins.users = Some(users);
         }
@@ -132,7 +132,7 @@ impl SaslConfig {
             });
         }
         if let Some(file) = &self.login_config {
-            let failed = |problem| failed(released::Key::LoginConfig, file, problem);
+            let failed = |problem| failed(Key::LoginConfig, file, problem);
             let text = os::read(file).map_err(|error| failed(error.to_string()))?;
             let property =
                 |name: &str| (self.properties.get(name)).or_else(|| properties.get(name).cloned());
@@ -158,7 +158,7 @@ impl SaslConfig {
         } else if self.needs_section && logins.is_empty() {
             let problem = "needs a JAAS file: -Djava.security.auth.login.config=FILE".to_owned();
             return Err(SaslCredentialsError {
-                key: released::Key::SaslServerConfig,
+                key: Key::SaslServerConfig,
                 problem,
             });
         }
@@ -206,7 +206,7 @@ pub(crate) fn check(v: &mut Values, sasl: &SaslConfig, settings: &Settings, may_
     let logins = match sasl.logins(&BTreeMap::new(), Seed::default()) {
         Ok(logins) => logins,
         Err(SaslCredentialsError { key, problem }) => {
-            return v.problem_key(key.in_table(), problem);
+            return v.problem_key(key, problem);
         }
     };
     let is_empty = logins.is_empty();
@@ -236,7 +236,7 @@ fn warn_of_no_users(v: &mut Values, text: String) {
     v.no_users_warning = v.warnings.last().cloned();
 }
 
-fn failed(key: released::Key, file: &Path, problem: String) -> SaslCredentialsError {
+fn failed(key: Key, file: &Path, problem: String) -> SaslCredentialsError {
     let problem = format!("{}: {problem}", file.display());
     SaslCredentialsError { key, problem }
 }

@@ -18,7 +18,6 @@ part! {
         /// The key store. Members and servers always have one.
         keys: Option<StoreConfig> = keys(v, side, needs_key),
         /// The trust store. If `server.trustStore` is set, it is that one, and
-        /// [`OutboundStores`] has the one for outgoing connections.
         trust: Option<StoreConfig> = store(v, side, SERVER_TRUST_STORE).or_else(|| store(v, side, TRUST_STORE)),
         /// The client certificate policy.
         client_auth: ClientAuth = client_auth(v, side, trust.is_some()),
@@ -45,6 +44,8 @@ part! {
     MembersTls(v, tls: TlsConfig) {
         /// The stores and handshake options.
         tls: TlsConfig = tls,
+        /// The settings for connections to other members, if they have their own stores.
+        outbound: Option<TlsConfig> = outbound(v, TlsScope::Members, &tls),
         /// Whether outbound connections use TLS.
         dials_tls: bool = v.bool(Key::SslQuorum),
         /// Whether the member ports also accept plaintext.
@@ -59,6 +60,8 @@ part! {
     ClientsTls(v, tls: TlsConfig, secure_port: Option<u16>) {
         /// The stores and handshake options.
         tls: TlsConfig = tls,
+        /// The settings for connections to other members, if they have their own stores.
+        outbound: Option<TlsConfig> = outbound(v, TlsScope::Clients, &tls),
         /// The TLS-only port, if any; 0 selects a free port.
         port: Option<u16> = secure_port,
         /// The unresolved bind host, without brackets for IPv6. `None` binds all addresses.
@@ -85,13 +88,6 @@ pub struct StoreConfig {
     pub password_file: Option<PathBuf>,
     /// The configured store type.
     pub kind: Option<String>,
-}
-
-/// The stores for outgoing connections, where they differ from those of the listener.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OutboundStores {
-    keys: Option<StoreConfig>,
-    trust: Option<StoreConfig>,
 }
 
 /// The client certificate policy of a listener.
@@ -276,25 +272,16 @@ impl TlsConfig {
     }
 }
 
-impl OutboundStores {
-    pub(crate) fn find(v: &mut Values, side: TlsScope) -> Option<OutboundStores> {
-        let keys = unchecked_store(v, side, CLIENT_KEY_STORE);
-        let differs = keys.is_some() || side.value(v, Key::SslServerTrustStoreLocation).is_some();
-        differs.then(|| OutboundStores {
-            keys,
-            trust: unchecked_store(v, side, TRUST_STORE),
-        })
-    }
-
-    /// Returns the settings for outgoing connections, given those of the listener.
-    pub fn apply_to(self, listener: &TlsConfig) -> TlsConfig {
-        TlsConfig {
-            keys: self.keys.or_else(|| listener.keys.clone()),
-            trust: self.trust,
-            client_auth: ClientAuth::None,
-            ..listener.clone()
-        }
-    }
+/// Returns the settings for outgoing connections, if their stores differ from those of the `listener`.
+fn outbound(v: &mut Values, side: TlsScope, listener: &TlsConfig) -> Option<TlsConfig> {
+    let keys = unchecked_store(v, side, CLIENT_KEY_STORE);
+    let differs = keys.is_some() || side.value(v, Key::SslServerTrustStoreLocation).is_some();
+    differs.then(|| TlsConfig {
+        keys: keys.or_else(|| listener.keys.clone()),
+        trust: unchecked_store(v, side, TRUST_STORE),
+        client_auth: ClientAuth::None,
+        ..listener.clone()
+    })
 }
 
 impl ClientsTls {

@@ -69,21 +69,17 @@ fn load(base: &str, setting: &str) -> Result<Config, ConfigError> {
 
 /// Returns the effective values, without the fields that only record what was written.
 fn effective_values(mut config: Config) -> impl PartialEq {
-    let derived = (
-        config.parse_extensions().fast_failover,
-        config.parse_extensions().failure_timeout_ms,
-        config.parse_extensions().linearizable_reads,
-        config.metrics_https(),
-        config.parse_extensions().autocreates_with_all_voters,
-    );
     // The field has Java's reading of `all-voters`.
-    config.db_autocreate |= config.parse_extensions().autocreates_with_all_voters;
+    config.db_autocreate |= config.autocreates_with_all_voters;
+    config.snapshot.snap_count_is_set = false;
+    config.purge.retain_is_set = false;
+    config.is_session_bytes_set = false;
     config.initial_text.clear();
     config.properties.clear();
     config.sasl.properties = Default::default();
     config.admin.api_is_set = false;
     config.admin.hottest_is_set = false;
-    (config, derived)
+    config
 }
 
 #[test]

@@ -49,27 +49,12 @@ fn failover_switches() {
         ("fastFailover=false\nlinearizableReads=false", false, false),
     ] {
         let config = loaded(lines).expect(lines).config;
-        assert_eq!(
-            config.parse_extensions().fast_failover,
-            fast_failover,
-            "{lines}"
-        );
-        assert_eq!(
-            config.parse_extensions().linearizable_reads,
-            linearizable_reads,
-            "{lines}"
-        );
+        assert_eq!(config.fast_failover, fast_failover, "{lines}");
+        assert_eq!(config.linearizable_reads, linearizable_reads, "{lines}");
         assert_eq!(warning_count(lines), 0, "{lines}");
     }
     for (lines, ms) in [("", 500), ("failureTimeoutMs=2500", 2500)] {
-        assert_eq!(
-            loaded(lines)
-                .expect(lines)
-                .config
-                .parse_extensions()
-                .failure_timeout_ms,
-            ms
-        );
+        assert_eq!(loaded(lines).expect(lines).config.failure_timeout_ms, ms);
     }
     for (lines, message) in [
         ("failureTimeoutMs=2", "expected at least 500 milliseconds"),

@@ -132,26 +132,20 @@ fn an_incomplete_https_port_for_metrics_never_falls_back_to_plaintext() {
     for advice in ["ssl.keyStore.location", "ssl.trustStore.location"] {
         let LoadedConfig { config, warnings } = load(&lines);
         assert_eq!(
-            (config.metrics.http_port, config.metrics_https()),
+            (config.metrics.http_port, config.metrics.https.clone()),
             (-1, None)
         );
         assert!(warnings[0].text.contains(advice));
         lines += &format!("\nmetricsProvider.{advice}=/a");
     }
-    assert_eq!(load(&lines).config.metrics_https().unwrap().0, 7001);
+    assert_eq!(load(&lines).config.metrics.https.clone().unwrap().0, 7001);
 }
 
 #[test]
 fn the_purge_interval_takes_a_unit() {
     let seconds = |text| {
         let loaded = Config::load(sources(&format!("autopurge.purgeInterval = {text} "))).ok()?;
-        Some(
-            loaded
-                .config
-                .parse_extensions()
-                .purge_interval
-                .map(|time| time.as_secs()),
-        )
+        Some(loaded.config.purge.interval.map(|time| time.as_secs()))
     };
     let texts = ["2", "2000ms", "45s", "90M", "3h", "30d"];
     let expected = [7200, 2, 45, 5400, 10_800, 2_592_000];

@@ -71,11 +71,7 @@ fn a_start_without_anything_has_the_defaults_of_apache_zookeeper() {
     );
     assert_eq!(c.snapshot.compression, Compression::Plain);
     assert_eq!(
-        (
-            c.purge.retain,
-            c.purge.interval_hours,
-            c.purge.interval_is_set
-        ),
+        (c.purge.retain, c.purge.interval, c.purge.interval_is_set),
         (3, None, false)
     );
     assert!(c.snapshot.serialize_last_processed_zxid && c.datadir_autocreate && c.db_autocreate);
@@ -252,11 +248,8 @@ fn section_2_numbers_in_the_property_form_are_lenient() {
     }
     assert_eq!(config("snapCount=50").snapshot.snap_count, 50);
     assert_eq!(warning_text("snapCount=50"), "");
-    assert!(config("snapCount=100000").parse_extensions().has_snap_count);
-    let mut unset = config("snapSizeLimitInKb=100");
-    assert!(!unset.parse_extensions().has_snap_count);
-    unset.snapshot.snap_count = 50;
-    assert!(unset.parse_extensions().has_snap_count);
+    assert!(config("snapCount=100000").snapshot.snap_count_is_set);
+    assert!(!config("snapSizeLimitInKb=100").snapshot.snap_count_is_set);
     // FilePadding reads decimal only.
     assert_eq!(
         config("preAllocSize=0x10").log.pre_alloc_bytes,
@@ -449,7 +442,10 @@ fn section_4_2_log_and_snapshots() {
         assert_eq!(config(&lines).snapshot.compression, compression, "{lines}");
     }
     let c = config("autopurge.snapRetainCount=1\nautopurge.purgeInterval=24");
-    assert_eq!((c.purge.retain, c.purge.interval_hours), (3, Some(24)));
+    assert_eq!(
+        (c.purge.retain, c.purge.interval.map(|it| it.as_secs())),
+        (3, Some(24 * 3600))
+    );
     assert!(config("autopurge.purgeInterval=0").purge.interval_is_set);
     assert_eq!(
         config("snapSizeLimitInKb=9223372036854775807")
@@ -818,7 +814,7 @@ fn section_13_6_keys_without_effect_say_why_once() {
 #[test]
 fn an_invalid_snap_count_keeps_the_adaptive_snapshots() {
     for lines in ["snapCount=10k", "snapCount=", "snapCount=99999999999"] {
-        assert!(!config(lines).parse_extensions().has_snap_count, "{lines}");
+        assert!(!config(lines).snapshot.snap_count_is_set, "{lines}");
     }
 }
 

@@ -19,7 +19,7 @@ pub struct Roster {
     /// Why the other members do not.
     pub(super) failures: Vec<(administrator::Member, CallError)>,
     states: BTreeMap<i64, &'static str>,
-    /// The members' client addresses, each with whether it uses TLS.
+    /// The members' client addresses, each with whether the member serves there.
     pub addresses: Vec<(String, bool)>,
 }
 

@@ -74,7 +74,7 @@ pub(super) fn compare(ensemble: &Survey, sources: Option<&ConfigSources>) -> Vec
     let handshakes = tls.and_then(|it| it.handshake_limit).map_or(0, u64::from);
     let max_reply = config.settings.multi_read_max_bytes as u64;
     let tree = tree_bytes(ensemble).unwrap_or(0);
-    let max_tree = config.parse_extensions().max_tree_bytes.unwrap_or(0);
+    let max_tree = config.max_tree_bytes.unwrap_or(0);
     let table = [
         ("maxTreeBytes", tree, max_tree),
         ("watches.bytes", watch_bytes, limits.watch_bytes),

@@ -36,7 +36,7 @@ pub(super) fn priority(at: &MetricsSnapshot<'_>, value: fn(&LeaderPriority) -> f
 }
 
 pub(super) fn fast_failover_enabled(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
-    unlabelled(log(at).map(|_| at.server.extensions().fast_failover.into()))
+    unlabelled(log(at).map(|_| at.server.config().fast_failover.into()))
 }
 
 pub(super) fn fast_failover_active(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

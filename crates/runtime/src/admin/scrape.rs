@@ -87,7 +87,12 @@ pub async fn serve(server: &Arc<Server>) -> Option<HttpServer> {
 fn ports(server: &Server) -> Vec<(i32, AcceptedProtocols)> {
     use AcceptedProtocols::{Both, Plain, Tls};
     let http = server.config().metrics.http_port;
-    let https = server.config().metrics_https().map(|(port, _)| port.into());
+    let https = server
+        .config()
+        .metrics
+        .https
+        .clone()
+        .map(|(port, _)| port.into());
     match https.zip(server.security.metrics.clone()) {
         None if http == -1 => {
             tracing::error!(

@@ -95,7 +95,7 @@ impl LogRetentionHold {
 
     /// Releases and purges the oldest files while the limit is exceeded. Runs until shutdown.
     pub(super) async fn watch(self: Arc<Self>) {
-        let Some(_) = purge::period(self.server.config(), &self.server.extensions()) else {
+        let Some(_) = purge::period(self.server.config()) else {
             // Purging is disabled, so removing files is up to the operator.
             return;
         };

@@ -874,8 +874,7 @@ mod tests {
             default.split(',').next().unwrap().parse().unwrap()
         };
         let config = Config::default_standalone();
-        let extensions = config.parse_extensions();
-        let purge = crate::storage::purge::period(&config, &extensions).unwrap();
+        let purge = crate::storage::purge::period(&config).unwrap();
         assert_eq!(documented(Key::PurgeInterval) * 3600, purge.as_secs());
         assert_eq!(documented(Key::CommitLogCount), HISTORY_ENTRIES as u64);
         assert_eq!(documented(Key::LeaderConnectDelay), CONNECT_RETRY_MS);

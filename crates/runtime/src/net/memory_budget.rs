@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard, Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, Sleep, sleep_until};
-use zooid_config::{ClientLimits, Config, Extensions};
+use zooid_config::{ClientLimits, Config};
 use zooid_node::conn::ConnFlow;
 use zooid_node::{Conn, ServerState};
 
@@ -111,17 +111,17 @@ impl MemoryBudget {
             permits: parking_lot::Mutex::default(),
             stall_timeouts: Default::default(),
         };
-        budget.configure(config, &config.parse_extensions());
+        budget.configure(config);
         budget
     }
 
     /// Applies the client limits of `config` to this budget and to all connections.
-    pub(crate) fn configure(&self, config: &Config, extensions: &Extensions) {
+    pub(crate) fn configure(&self, config: &Config) {
         let scaled = limits(config);
-        let tree_memory = memory_limit::for_tree_and_watches(extensions);
+        let tree_memory = memory_limit::for_tree_and_watches(config);
         self.shared
             .client_limits
-            .configure((config, extensions), &scaled, tree_memory);
+            .configure(config, &scaled, tree_memory);
         let bytes = i64::try_from(scaled.all_bytes).unwrap_or(i64::MAX);
         let mut permits = self.permits.lock();
         let before =
@@ -505,7 +505,7 @@ mod tests {
         let mut resize = |bytes| {
             let limits = &mut config.settings.client_limits;
             (limits.all_bytes, limits.all_bytes_is_set) = (bytes, true);
-            room.configure(&config, &config.parse_extensions());
+            room.configure(&config);
         };
         resize(8 << 20);
         let _output = room.hold(6 << 20);

@@ -3,7 +3,7 @@
 
 use crate::platform;
 use std::sync::{LazyLock, OnceLock};
-use zooid_config::Extensions;
+use zooid_config::Config;
 use zooid_node::capacity::default_max_tree_bytes;
 
 /// The allocator's function that returns freed memory to the system.
@@ -36,14 +36,14 @@ pub(crate) fn release_freed(bytes: usize) {
 
 /// Returns the memory that the tree and the watches share. A `maxTreeBytes` above its default, or
 /// none, promises no more memory.
-pub(crate) fn for_tree_and_watches(extensions: &Extensions) -> u64 {
+pub(crate) fn for_tree_and_watches(config: &Config) -> u64 {
     let default = platform::memory_limit().map_or(u64::MAX, default_max_tree_bytes);
-    for_tree(extensions).map_or(default, |bytes| bytes.min(default))
+    for_tree(config).map_or(default, |bytes| bytes.min(default))
 }
 
 /// Returns the memory for the tree, or `None` if it is unlimited.
-pub(crate) fn for_tree(extensions: &Extensions) -> Option<u64> {
+pub(crate) fn for_tree(config: &Config) -> Option<u64> {
     let default = || platform::memory_limit().map(default_max_tree_bytes);
-    let limit = extensions.max_tree_bytes.or_else(default);
+    let limit = config.max_tree_bytes.or_else(default);
     limit.filter(|&bytes| bytes > 0)
 }

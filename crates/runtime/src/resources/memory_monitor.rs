@@ -158,7 +158,7 @@ pub fn monitor_memory(server: &Arc<Server>) {
 impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
     /// Updates the limits, and returns the free memory. Without a measurement they keep their values.
     fn check(&mut self, server: &Server) -> Option<i64> {
-        if server.extensions().max_tree_bytes == Some(0) {
+        if server.config().max_tree_bytes == Some(0) {
             server
                 .shared
                 .set_measured_memory(u64::MAX, u64::MAX, u64::MAX, false);

@@ -105,7 +105,7 @@ pub fn generate_secret() -> io::Result<AdminSecret> {
 
 /// Applies the setting `administrators`.
 pub(crate) fn configure(server: &Server) {
-    (server.shared.administrators).configure(server.extensions().administrators.clone());
+    (server.shared.administrators).configure(server.config().administrators.clone());
 }
 
 /// A token whose file has been written.

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
-use zooid_config::{ClientAuth, Config, Extensions, Member, StoreConfig, TlsConfig};
+use zooid_config::{ClientAuth, ClientsTls, Config, Member, MembersTls, StoreConfig, TlsConfig};
 use zooid_tls::{CertificateDer, CertificateSummary, Context, Settings, StoreFile, TlsError};
 use zooid_zab::LogLimiter;
 
@@ -47,23 +47,22 @@ impl TlsContexts {
     /// Fails on the first unusable store, naming its setting and file.
     pub fn load(config: &Config) -> Result<TlsContexts, StartError> {
         let clients = config.clients_tls.as_ref().map(|clients| &clients.tls);
-        let members = config.ensemble.as_ref().and_then(|own| own.tls.as_ref());
-        let members = members.map(|members| &members.tls);
+        let members_tls = config.ensemble.as_ref().and_then(|own| own.tls.as_ref());
+        let members = members_tls.map(|members| &members.tls);
         let admin = config.admin.tls.as_ref();
         let client_trust = config.admin.client_trust.as_ref();
-        let metrics = config.metrics_https().map(|(_, tls)| tls);
-        let extensions = config.parse_extensions();
+        let metrics = config.metrics.https.as_ref().map(|(_, tls)| tls);
         Ok(TlsContexts {
-            clients: clients
-                .map(|tls| clients_context(&extensions, tls))
+            clients: config
+                .clients_tls
+                .as_ref()
+                .map(clients_context)
                 .transpose()?,
-            members: members
-                .map(|tls| members_context(&extensions, tls))
-                .transpose()?,
+            members: members_tls.map(members_context).transpose()?,
             admin: admin.map(context).transpose()?,
             client_trust: client_trust.map(context).transpose()?,
-            metrics: metrics.as_ref().map(context).transpose()?,
-            reload: [clients, members, admin, client_trust, metrics.as_ref()]
+            metrics: metrics.map(context).transpose()?,
+            reload: [clients, members, admin, client_trust, metrics]
                 .map(|tls| tls.is_some_and(|tls| tls.reload)),
             rejected: Arc::default(),
         })
@@ -78,8 +77,7 @@ impl TlsContexts {
         let Some(members) = config.ensemble.as_ref().and_then(|own| own.tls.as_ref()) else {
             return Ok(());
         };
-        let context = members_context(&config.parse_extensions(), &members.tls)
-            .map_err(|error| error.to_string())?;
+        let context = members_context(members).map_err(|error| error.to_string())?;
         let own = config.membership.as_ref().zip(config.my_id);
         verify_member(&context, own.and_then(|(all, id)| all.members.get(&id)))
     }
@@ -359,10 +357,9 @@ pub fn leave_no_core_dumps() {
 
 /// Apache ZooKeeper's server never opens the outgoing stores of the client ports, and they may be
 /// meant for `zkCli.sh`. Zooid needs them only to query other members, so a failure is not fatal.
-fn clients_context(extensions: &Extensions, tls: &TlsConfig) -> Result<Context, StartError> {
-    let inbound = context(tls)?;
-    let stores = extensions.clients_outbound.clone();
-    Ok(match stores.map(|stores| context(&stores.apply_to(tls))) {
+fn clients_context(port: &ClientsTls) -> Result<Context, StartError> {
+    let inbound = context(&port.tls)?;
+    Ok(match port.outbound.as_ref().map(context) {
         Some(Ok(outbound)) => inbound.with_outbound(outbound),
         Some(Err(error)) => {
             tracing::warn!(%error, "cannot load the stores for status queries to other members; using those of the client port");
@@ -372,10 +369,10 @@ fn clients_context(extensions: &Extensions, tls: &TlsConfig) -> Result<Context, 
     })
 }
 
-fn members_context(extensions: &Extensions, tls: &TlsConfig) -> Result<Context, StartError> {
-    let inbound = context(tls)?;
-    Ok(match extensions.members_outbound.clone() {
-        Some(stores) => inbound.with_outbound(context(&stores.apply_to(tls))?),
+fn members_context(ports: &MembersTls) -> Result<Context, StartError> {
+    let inbound = context(&ports.tls)?;
+    Ok(match &ports.outbound {
+        Some(outbound) => inbound.with_outbound(context(outbound)?),
         None => inbound,
     })
 }
@@ -410,17 +407,21 @@ pub fn tls_ports(config: &Config) -> impl Iterator<Item = (&'static str, &TlsCon
     (ports.into_iter()).filter_map(|(name, tls)| Some((name, tls?)))
 }
 
-/// Like [`tls_ports`], and adds the settings from [`Config::extensions`] that a start depends on.
+/// Like [`tls_ports`], and adds the other settings that a start depends on.
 pub fn tls_configs(config: &Config) -> Vec<(&'static str, TlsConfig)> {
     let mut all: Vec<_> = tls_ports(config)
         .map(|(name, tls)| (name, tls.clone()))
         .collect();
-    let extensions = config.parse_extensions();
     let members = config.ensemble.as_ref().and_then(|own| own.tls.as_ref());
-    if let Some((members, stores)) = members.zip(extensions.members_outbound) {
-        all.push(("connections to members", stores.apply_to(&members.tls)));
-    }
-    all.extend(config.metrics_https().map(|(_, tls)| ("metrics", tls)));
+    let outbound = members.and_then(|it| it.outbound.clone());
+    all.extend(outbound.map(|tls| ("connections to members", tls)));
+    all.extend(
+        config
+            .metrics
+            .https
+            .clone()
+            .map(|(_, tls)| ("metrics", tls)),
+    );
     all
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn start(server: &Arc<Server>) {
         };
         // The server is closed whenever the policy has later access rules than these overrides.
         state.rely_on_files(&server.shared, overrides);
-        if config.parse_extensions().secret_passwords == Some(true) {
+        if config.secret_passwords == Some(true) {
             tracing::warn!(
                 "session.secretPasswords has no effect in a program that does not support reloading"
             );

@@ -39,7 +39,7 @@ pub fn recover_options(config: &Config) -> RecoverOptions {
         trust_empty: config.snapshot.trust_empty,
         // With Zooid's `db.autocreate=all-voters`, an ensemble may start empty if all voters take part, so recovery must accept empty
         // directories. `db_autocreate` is false for that value, as Java reads it.
-        autocreate: config.db_autocreate || config.parse_extensions().autocreates_with_all_voters,
+        autocreate: config.db_autocreate || config.autocreates_with_all_voters,
         // The largest length that the log format can express, so recovery does not depend on the current `jute.maxbuffer`.
         max_payload: i32::MAX as usize,
         // How much of the log's end a power failure may have left unwritten. With `forceSync=no`, there is no bound.

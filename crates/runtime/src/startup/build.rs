@@ -30,9 +30,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use zooid_backup::lineage::Lineage;
-use zooid_config::{
-    ClientAddress, EnsembleConfig, Extensions, MetricsProvider, configured_membership,
-};
+use zooid_config::{ClientAddress, EnsembleConfig, MetricsProvider, configured_membership};
 use zooid_node::capacity::Level;
 use zooid_node::disk::{Disk, load_epochs};
 use zooid_node::log::{Log, SnapshotPolicy};
@@ -78,7 +76,6 @@ pub(crate) fn build(
     ports: ReservedPorts,
 ) -> Result<(AssembledServer, oneshot::Sender<()>), StartError> {
     let (pause, resumed) = oneshot::channel();
-    let extensions = setup.config.parse_extensions();
     let backlog = setup.config.client_port_listen_backlog;
     let (client, secure) = (
         ports.clients.listen(backlog)?,
@@ -101,9 +98,9 @@ pub(crate) fn build(
         // Pin all logs before the first purge, because the backup's progress is not known yet.
         shared.feed.retain_log_after(Some(0));
     }
-    spawn_maintenance_tasks(&setup, &extensions, &snapshots, &member_inbox);
-    (shared.capacity).set_max_tree_bytes(crate::resources::memory_limit::for_tree(&extensions));
-    shared.leader_priority.set(extensions.leader_priority);
+    spawn_maintenance_tasks(&setup, &snapshots, &member_inbox);
+    (shared.capacity).set_max_tree_bytes(crate::resources::memory_limit::for_tree(&setup.config));
+    shared.leader_priority.set(setup.config.leader_priority);
     logins::start(&setup.config, &shared)?;
     let clock = setup.clock;
     (shared.stats.stages).set_clock(Box::new(move || clock.micros()));
@@ -113,7 +110,6 @@ pub(crate) fn build(
     }
     let parts = CoreDependencies {
         setup: &setup,
-        extensions: &extensions,
         shared: shared.clone(),
         snapshots: snapshots.clone(),
         last_zxid,
@@ -140,7 +136,6 @@ pub(crate) fn build(
     let server = Arc::new(Server {
         core,
         member,
-        extensions: RwLock::new(extensions.into()),
         client_address: RwLock::new(client.local_addr()),
         tls_address: RwLock::new(secure.local_addr()),
         security: setup.security,
@@ -191,7 +186,6 @@ fn watch_certificates(server: &Arc<Server>) {
 /// Spawns the background tasks that monitor disk space and purge old files.
 fn spawn_maintenance_tasks(
     setup: &StartupContext,
-    extensions: &Extensions,
     snapshots: &Arc<Snapshotter>,
     inbox: &UnboundedSender<MemberInput>,
 ) {
@@ -208,7 +202,7 @@ fn spawn_maintenance_tasks(
         let (files, dirs, member) = (files.clone(), dirs.clone(), inbox.clone());
         tokio::spawn(purge::watch(files, dirs, member, purge::LOG_CHECK_INTERVAL));
     }
-    if let Some(interval) = purge::period(config, extensions) {
+    if let Some(interval) = purge::period(config) {
         let retain = config.purge.retain as usize;
         let (files, dirs, snapshots) = (files.clone(), dirs.clone(), snapshots.clone());
         let member = config.ensemble.is_some().then(|| inbox.clone());
@@ -222,7 +216,6 @@ fn spawn_maintenance_tasks(
 /// The inputs for building the core of a standalone server or a member.
 struct CoreDependencies<'a> {
     setup: &'a StartupContext,
-    extensions: &'a Extensions,
     shared: Arc<ServerState>,
     snapshots: Arc<Snapshotter>,
     last_zxid: i64,
@@ -344,14 +337,13 @@ impl CoreDependencies<'_> {
                 _ => Ok(()),
             }),
         )?;
-        let extensions = self.extensions;
-        if extensions.linearizable_reads {
+        if config.linearizable_reads {
             self.shared.enable_linearizable_reads();
         }
         let mut options = PeerOptions::default();
         options.announces_extensions = true;
-        options.fast_failover = extensions.fast_failover;
-        options.failure_timeout_ms = Some(extensions.failure_timeout_ms);
+        options.fast_failover = config.fast_failover;
+        options.failure_timeout_ms = Some(config.failure_timeout_ms);
         options.is_unused_restore = restore_epoch.is_some();
         let line = configured_membership(config).0.members.remove(&member.sid);
         options.configured_line = line;
@@ -370,9 +362,9 @@ impl CoreDependencies<'_> {
         let max_busy = Duration::from_millis(boot.params.tick_ms * boot.params.sync_limit);
         let (membership, now) = (boot.config.clone(), clock.now());
         let mut peer = Peer::with_options(boot, &options, now.mono_ms as u64);
-        let is_offered = extensions.conditional_commit;
+        let is_offered = config.conditional_commit;
         peer.set_conditional_commit(is_offered);
-        let last_counter = extensions.last_counter;
+        let last_counter = config.last_counter;
         peer.set_last_counter(last_counter);
         let member = Member::with_peer(self.shared.clone(), peer, membership, now);
         let runner = EnsembleEngine::new(member, self.shared, net, disk, ports, *clock, own.inputs);
@@ -399,12 +391,8 @@ impl CoreDependencies<'_> {
             ..
         } = self.setup;
         let (files, dirs, shared) = (files.clone(), dirs.clone(), self.shared.clone());
-        let reclaimer = SpaceReclaimer::new(
-            (config, self.extensions),
-            dirs.clone(),
-            self.snapshots.clone(),
-            member.clone(),
-        );
+        let reclaimer =
+            SpaceReclaimer::new(config, dirs.clone(), self.snapshots.clone(), member.clone());
         let slow_sync_ms = u64::try_from(config.log.fsync_warning_threshold_ms).unwrap_or(0);
         let parts = disk::DiskThreadContext {
             disk: Disk::new(files, dirs, shared, self.log(), snapshot_format(config)),
@@ -429,7 +417,7 @@ impl CoreDependencies<'_> {
         writer.enable_index(&self.setup.dirs);
         if platform::overwrites_in_place(&dir) {
             writer.enable_zero_fill(ZERO_FILL_WARMUP_BATCHES);
-            if self.extensions.direct_log_writes {
+            if config.log.direct_writes {
                 writer.enable_direct_writes();
             }
         }
@@ -438,7 +426,7 @@ impl CoreDependencies<'_> {
             config.snapshot.size_limit_bytes,
             RandomState::new().hash_one(0),
         );
-        if !self.extensions.has_snap_count {
+        if !config.snapshot.snap_count_is_set {
             rule = rule.proportional(self.shared.backlog.clone());
         }
         Log::new(writer, rule)

@@ -66,13 +66,12 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
         ..
     } = setup;
     load_trees_in_parallel();
-    let extensions = config.parse_extensions();
     // Everything below assumes that no other process writes to the directories.
     let locks = lock(dirs, &**files, config.datadir_autocreate)?;
     if let Some(why) = space::explain_full(dirs) {
         tracing::warn!("{why}");
         space::release_reserve(dirs);
-        ensure_free_space(setup, &extensions).await?;
+        ensure_free_space(setup).await?;
     }
     let start_ms = setup.clock.now().mono_ms;
     // Reading the data removes the file `initialize`.
@@ -82,7 +81,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     if needs_all_voters {
         shared.storage.await_all_voters();
     }
-    if let Some(zone) = extensions.availability_zone {
+    if let Some(zone) = config.availability_zone.clone() {
         shared.availability_zone.get_or_init(|| zone);
     }
     let events = &shared.stats.events;
@@ -114,7 +113,7 @@ pub async fn open(setup: &StartupContext) -> Result<OpenedStorage, StartError> {
     } else if recovered.log.entries > 0
         && config.ensemble.is_none()
         && fits_snapshot(dirs, &shared)
-        && (extensions.has_snap_count
+        && (config.snapshot.snap_count_is_set
             || shared.backlog.justifies_startup_snapshot()
             || shared.backlog.is_snapshot_old(setup.clock.now().wall_ms))
     {
@@ -169,9 +168,7 @@ pub fn reset_marker(dirs: &DataDirs) -> std::path::PathBuf {
 fn founding_needs_all_voters(setup: &StartupContext) -> bool {
     let (files, dirs) = (&setup.files, &setup.dirs);
     let was_reset = !matches!(files.stat(&reset_marker(dirs)), Ok(None));
-    was_reset
-        || setup.config.parse_extensions().autocreates_with_all_voters
-            && !is_declared_new(&**files, dirs)
+    was_reset || setup.config.autocreates_with_all_voters && !is_declared_new(&**files, dirs)
 }
 
 /// Converts an error of startup, and adds the operator's options if the data is damaged.
@@ -229,10 +226,7 @@ fn lock(dirs: &DataDirs, files: &dyn FileSystem, autocreate: bool) -> Result<Dir
 
 /// Fails if the disk is still full after a purge. The server would otherwise stop as soon as it
 /// logged the first client's session.
-async fn ensure_free_space(
-    setup: &StartupContext,
-    extensions: &zooid_config::Extensions,
-) -> Result<(), StartError> {
+async fn ensure_free_space(setup: &StartupContext) -> Result<(), StartError> {
     let StartupContext {
         config,
         dirs,
@@ -241,7 +235,7 @@ async fn ensure_free_space(
     } = setup;
     dirs.remove_unfinished(&**files)?;
     if space::explain_full(dirs).is_some()
-        && let Some(retain) = purge::retain_range(config, extensions)
+        && let Some(retain) = purge::retain_range(config)
     {
         // A refused start must purge nothing.
         let options = storage_options::startup_options(config);

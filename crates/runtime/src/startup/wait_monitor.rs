@@ -74,7 +74,7 @@ impl Outage {
                     .and_then(|it| Some(std::path::absolute(it).ok()?.to_str()?.to_owned())),
                 has_nested_database: nested_database::explain(config, &server.dirs).is_some(),
                 loopback,
-                needs_all_voters: config.parse_extensions().autocreates_with_all_voters
+                needs_all_voters: config.autocreates_with_all_voters
                     && server.shared.storage.awaits_all_voters(),
                 was_reset: reset_marker(&server.dirs).exists(),
                 is_uninitialised: is_uninitialised(server),

@@ -36,7 +36,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::UnboundedSender;
-use zooid_config::{Config, Extensions};
+use zooid_config::Config;
 use zooid_health::Leadership;
 use zooid_node::{ClockReading, ServerState, Submission};
 use zooid_proto::records::Id;
@@ -81,8 +81,6 @@ pub struct Server {
     pub(crate) reloader: Mutex<Option<Reloader>>,
     /// `None` until the reloader has examined the access rules.
     pub(crate) access: RwLock<Option<Arc<AccessSummary>>>,
-    /// The parsed extensions of the current configuration.
-    pub(crate) extensions: RwLock<Arc<Extensions>>,
     /// A reconfiguration can move or close the TLS-only client port.
     pub(crate) tls_address: RwLock<Option<SocketAddr>>,
     pub(crate) events: EventLog,
@@ -208,10 +206,6 @@ impl Server {
             .live_config
             .get()
             .unwrap_or(&self.startup_config)
-    }
-
-    pub(crate) fn extensions(&self) -> Arc<Extensions> {
-        self.extensions.read().clone()
     }
 
     pub(crate) fn member(&self) -> Option<&MemberStatus> {

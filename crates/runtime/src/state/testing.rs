@@ -45,7 +45,6 @@ pub fn server_with(config: Config, dir: &Path) -> Arc<Server> {
     );
     Arc::new(Server {
         room: crate::net::memory_budget::MemoryBudget::new(&config, shared.clone()),
-        extensions: parking_lot::RwLock::new(config.parse_extensions().into()),
         startup_config: config,
         shared,
         clock,

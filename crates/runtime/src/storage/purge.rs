@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
-use zooid_config::{Config, Extensions};
+use zooid_config::Config;
 use zooid_store::inherited::{self, InheritedFiles};
 use zooid_store::layout::ZxidFile;
 use zooid_store::{DataDirs, FileSystem, purge};
@@ -18,9 +18,9 @@ pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns the purge interval, or `None` if purging is disabled. Unlike in Java it is enabled by
 /// default, because a full disk stops the server.
-pub(crate) fn period(config: &Config, extensions: &Extensions) -> Option<Duration> {
+pub(crate) fn period(config: &Config) -> Option<Duration> {
     let default = (!config.purge.interval_is_set).then_some(DEFAULT_INTERVAL);
-    extensions.purge_interval.or(default)
+    config.purge.interval.or(default)
 }
 
 /// Whether the periodic purge keeps the files that Apache ZooKeeper wrote, which it would have kept too.
@@ -60,17 +60,10 @@ pub(crate) fn remove_archives(files: &dyn FileSystem, dirs: &DataDirs) -> bool {
 }
 
 /// Returns how many snapshots a nearly full disk may be left with, or `None` if purging is disabled.
-pub(crate) fn retain_range(
-    config: &Config,
-    extensions: &Extensions,
-) -> Option<RangeInclusive<usize>> {
+pub(crate) fn retain_range(config: &Config) -> Option<RangeInclusive<usize>> {
     let max = (config.purge.retain as usize).max(purge::MIN_RETAIN);
-    let min = if extensions.has_snap_retain_count {
-        max
-    } else {
-        1
-    };
-    period(config, extensions).map(|_| min..=max)
+    let min = if config.purge.retain_is_set { max } else { 1 };
+    period(config).map(|_| min..=max)
 }
 
 /// Purges because space is low, and logs the lost history. If anything was removed, returns the
@@ -223,11 +216,7 @@ mod tests {
                 ..Default::default()
             };
             let config = Config::load(sources).unwrap().config;
-            assert_eq!(
-                retain_range(&config, &config.parse_extensions()),
-                expected,
-                "{line}"
-            );
+            assert_eq!(retain_range(&config), expected, "{line}");
         }
     }
 

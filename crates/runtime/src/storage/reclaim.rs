@@ -95,7 +95,7 @@ enum SnapshotStage {
 
 impl SpaceReclaimer {
     pub(crate) fn new(
-        (config, extensions): (&Config, &zooid_config::Extensions),
+        config: &Config,
         dirs: DataDirs,
         snapshots: Arc<Snapshotter>,
         member: Option<UnboundedSender<MemberInput>>,
@@ -107,7 +107,7 @@ impl SpaceReclaimer {
                 files: snapshots.files.clone(),
                 dirs: dirs.clone(),
                 member,
-                retain: purge::retain_range(config, extensions),
+                retain: purge::retain_range(config),
                 state: Default::default(),
             }),
             gate: LogGate::new(dirs.clone()),

@@ -1,7 +1,7 @@
 //! Holds the client limits of a running server, which a reload replaces.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use zooid_config::{ClientLimits, Config, Extensions};
+use zooid_config::{ClientLimits, Config};
 
 /// The default of `maxIdentities`. Each identity is compared with each ACL entry, and only
 /// a client that keeps adding passwords reaches the limit.
@@ -70,20 +70,15 @@ impl ActiveLimits {
 
     /// Applies `config` to all accounts. `scaled` are its limits, fitted to the machine. By default,
     /// watches may also use what the tree leaves of `tree_memory` bytes.
-    pub fn configure(
-        &self,
-        (config, extensions): (&Config, &Extensions),
-        scaled: &ClientLimits,
-        tree_memory: u64,
-    ) {
+    pub fn configure(&self, config: &Config, scaled: &ClientLimits, tree_memory: u64) {
         let configured = &config.settings.client_limits;
         self.store(scaled);
-        self.identities.set(extensions.max_identities);
+        self.identities.set(config.max_identities);
         let is_shared = configured.watch_bytes == u64::MAX;
         self.shared_bytes
             .set(if is_shared { tree_memory } else { 0 });
         // A program that embeds the server may have assigned the field.
-        let is_default = !extensions.is_session_bytes_set
+        let is_default = !config.is_session_bytes_set
             && configured.session_bytes == ClientLimits::default().session_bytes;
         self.is_session_bytes_default.store(is_default, Relaxed);
     }

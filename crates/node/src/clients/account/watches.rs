@@ -161,9 +161,7 @@ mod tests {
             now,
         );
         let scaled = config.settings.client_limits.clone().within(MEMORY / 4);
-        shared
-            .client_limits
-            .configure((&config, &config.parse_extensions()), &scaled, MEMORY);
+        shared.client_limits.configure(&config, &scaled, MEMORY);
         shared
     }
 
@@ -223,9 +221,7 @@ mod tests {
     fn by_default_queued_output_is_limited_only_under_memory_pressure() {
         let (shared, config) = (server(), Config::default_standalone());
         let limits = &config.settings.client_limits;
-        shared
-            .client_limits
-            .configure((&config, &config.parse_extensions()), limits, MEMORY);
+        shared.client_limits.configure(&config, limits, MEMORY);
         let exceeds = |account: &ClientUsage, all: i64| {
             let reached = account.exceeded_limit(20 << 20, 1, all, (1 << 30) - all, false);
             reached.map(|it| it.key)

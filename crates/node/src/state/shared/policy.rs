@@ -186,7 +186,7 @@ fn removed_users(old: &Policy, new: &Policy) -> BTreeSet<String> {
 
 /// Applies the configuration and the policy to the session passwords, and reconnects the clients whose password changes.
 fn configure_passwords(shared: &ServerState, member: Option<&MemberConfig>, policy: &Policy) {
-    let setting = member.map(|it| match it.config.parse_extensions().secret_passwords {
+    let setting = member.map(|it| match it.config.secret_passwords {
         Some(true) => PasswordSetting::On,
         Some(false) => PasswordSetting::Off,
         None if policy.restricts_clients() || !it.sources.users(policy).is_empty() => {
@@ -241,9 +241,8 @@ fn apply(
     let applied = member.apply(policy);
     let slot = shared.live_config.store(&member.config);
     shared.live_config.publish(slot);
-    // Extensions are the settings that have no field in `Config`. The administrators keep their own copy of theirs, so publishing
-    // does not update them.
-    (shared.administrators).configure(member.config.parse_extensions().administrators);
+    // The administrators keep their own copy.
+    (shared.administrators).configure(member.config.administrators.clone());
     applied
 }
 

@@ -4,7 +4,6 @@
 //! - The *sources* are the lines of `zoo.cfg` and the password file, with the server's *own files*, which it saves in `dataDir`.
 //! - To *settle* a committed policy is to include it in the content of the own files. That changes no value in force.
 //! - A *stamp* is the metadata by which a change of a file is detected.
-//! - *Extensions* are the settings that have no field in `Config`, and are parsed from its properties.
 //! - A member is *closed* if it cannot apply the policy's access rules. It then admits only administrators.
 //! - A *pass* is one call of [`reconcile()`]. The *summary* caches the server's users and access rules between passes.
 
@@ -153,14 +152,12 @@ fn update_components(server: &Server, old: &Config, new: &Config) {
     if let Some(auditor) = shared.auditor.get() {
         auditor.reload(&new.settings);
     }
-    let extensions = Arc::new(new.parse_extensions());
-    *server.extensions.write() = extensions.clone();
     shared
         .capacity
-        .set_max_tree_bytes(memory_limit::for_tree(&extensions));
-    shared.leader_priority.set(extensions.leader_priority);
+        .set_max_tree_bytes(memory_limit::for_tree(new));
+    shared.leader_priority.set(new.leader_priority);
     let client_memory_budget = &server.room;
-    client_memory_budget.configure(new, &extensions);
+    client_memory_budget.configure(new);
     // A new throttle forgets the tokens that clients have used, so an unchanged one stays.
     let throttle = &new.settings.connection_throttle;
     if old.settings.connection_throttle != *throttle {

@@ -185,9 +185,9 @@ fn login_rules(running: &MemberConfig, policy: &Policy) -> BTreeMap<String, Stri
         items.sort();
         format!("[{}]", items.join(","))
     };
-    // Extensions are the settings without a field in `Config`. Each administrator has a name and the hash of its credential,
+    // Each administrator has a name and the hash of its credential,
     // of which eight characters suffice for a comparison.
-    let administrators = config.parse_extensions().administrators.into_iter();
+    let administrators = config.administrators.iter();
     let administrators = administrators.map(|(hash, name)| format!("{name}:{hash:.8}"));
     let super_digest = settings
         .super_digest
@@ -214,7 +214,7 @@ fn login_rules(running: &MemberConfig, policy: &Policy) -> BTreeMap<String, Stri
     ];
     let mut rules = BTreeMap::from(rules.map(|(name, value)| (name.to_owned(), value)));
     // Release 0.1.2 lacks this setting. It is listed only when it is on, so that such members otherwise get the same fingerprint.
-    if config.parse_extensions().secret_passwords == Some(true) {
+    if config.secret_passwords == Some(true) {
         rules.insert(SECRET_PASSWORDS_KEY.to_owned(), "true".to_owned());
     }
     rules
