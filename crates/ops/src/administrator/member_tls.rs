@@ -58,7 +58,7 @@ pub(super) fn for_other_hosts(
     };
     let verified = match given {
         Some(tls) => tls,
-        None => Context::load(certificates::settings(&clients.tls))
+        None => Context::load(certificates::settings(clients.outbound.as_ref().unwrap_or(&clients.tls)))
             .context("cannot use the member's stores to reach the other members: pass --tls-ca, and --cert if they need one")?
             .into(),
     };
