@@ -122,7 +122,6 @@ impl Ensemble {
             match output {
                 MemberOutput::Disk(job) => persisted = Some(job.token),
                 MemberOutput::Effect(effect) => self.execute(index, effect),
-                _ => {}
             }
         }
         if let Some(token) = persisted {

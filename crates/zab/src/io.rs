@@ -5,6 +5,8 @@
 //! argument, in monotonic milliseconds.
 
 use std::sync::Arc;
+use zooid_proto::provenance::Provenance;
+use zooid_proto::quorum::Touch;
 use zooid_proto::records::Id;
 
 /// A server ID: the `N` in `server.N`.
@@ -378,6 +380,34 @@ pub enum Effect {
     Stopped,
     /// The server must exit, because it cannot continue without risking inconsistency.
     Fatal(String),
+    /// Leader only: a learner is up to date. Its earlier connections deliver no further request.
+    LearnerJoined {
+        /// The learner's connection.
+        conn: ConnId,
+        /// The learner's server ID.
+        sid: Sid,
+    },
+    /// Leader only: extend these sessions, then call
+    /// [`Peer::confirm_renewal`](crate::Peer::confirm_renewal).
+    RenewalRequested {
+        /// The learner's connection, or [`ConnId::LOCAL`].
+        conn: ConnId,
+        /// The sessions, with their timeouts.
+        sessions: Vec<Touch>,
+    },
+    /// The leader has extended the sessions of the oldest
+    /// [`Peer::renew_sessions`](crate::Peer::renew_sessions), and a quorum has followed it since.
+    Renewed {
+        /// The sessions that were not extended, because they have ended or are ending.
+        rejected: Vec<Touch>,
+    },
+    /// Store this provenance for the next start.
+    ProvenanceChanged {
+        /// The new value.
+        provenance: Box<Provenance>,
+        /// Whether it must be durable before any later disk operation starts.
+        is_urgent: bool,
+    },
 }
 
 /// A server's role in its ensemble.

@@ -27,7 +27,6 @@ use crate::handlers::{LearnerHandlers, LearnerMaster, MAX_EPOCH, MAX_EPOCHS_AHEA
 use crate::io::{ConnId, Effect, Proposal, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::mutations::{PeerSafeguard, without};
-use crate::notice::Notice;
 use crate::quorum::{QuorumTracker, QuorumVerifier};
 use crate::reconfig;
 use crate::status::LeaderMeasurement;
@@ -369,7 +368,7 @@ impl Leader {
         assert_eq!(self.phase, Phase::Broadcast, "UPTODATE needs a quorum");
         self.handlers.send_up_to_date(conn, core);
         let sid = self.handlers.handler_mut(conn).sid;
-        core.out.notify(Notice::LearnerJoined { conn, sid });
+        core.out.push(Effect::LearnerJoined { conn, sid });
         self.repeat_round_for(conn, core);
         self.announce_logged(core);
     }
@@ -916,7 +915,7 @@ impl LearnerMaster for Leader {
         // A master matches answers by position, so a revoked route gets one too.
         let origin = self.observer_routes.resolve(conn, observer);
         let (conn, sessions) = origin.map_or((conn, Vec::new()), |origin| (origin, sessions));
-        core.out.notify(Notice::RenewalRequested { conn, sessions });
+        core.out.push(Effect::RenewalRequested { conn, sessions });
     }
 
     fn on_revalidate(&mut self, conn: ConnId, touch: Touch, core: &mut PeerContext) {

@@ -32,7 +32,6 @@ mod log_limiter;
 mod master_rotation;
 #[cfg_attr(not(feature = "mutations"), doc(hidden))]
 pub mod mutations;
-mod notice;
 mod options;
 mod outbox;
 mod own_hosts;
@@ -59,7 +58,6 @@ pub use io::{
 };
 pub use log_limiter::LogLimiter;
 pub use mutations::report::ReportSafeguard;
-pub use notice::{Notice, PeerOutput};
 pub use options::PeerOptions;
 pub use own_hosts::{IsLocalFn, OwnHosts};
 pub use peer::Peer;

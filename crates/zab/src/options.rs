@@ -26,7 +26,7 @@ pub struct PeerOptions {
     /// that any restore of the backup can choose, so that every member that has served outvotes it.
     pub is_unused_restore: bool,
     /// The stored provenance, which enables self-repair. The driver must store each
-    /// [`Notice::ProvenanceChanged`](crate::Notice::ProvenanceChanged).
+    /// [`Effect::ProvenanceChanged`](crate::Effect::ProvenanceChanged).
     pub provenance: Option<Provenance>,
     /// For a damaged member, the position beyond which it is known to have acknowledged nothing.
     pub max_acknowledged: Option<Position>,

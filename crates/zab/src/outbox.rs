@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use zooid_proto::random::SplitMix64;
 
 use crate::io::{ConnId, DiskOp, DiskOpId, Effect, Port, Sid};
-use crate::notice::{Notice, PeerOutput};
 
 /// A send effect of this size takes no further bytes.
 const MAX_COALESCED_BYTES: usize = 64 << 10;
@@ -18,7 +17,7 @@ const MAX_BATCH_DISTANCE: usize = 12;
 /// a run is reproducible from its seed.
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    effects: VecDeque<PeerOutput>,
+    effects: VecDeque<Effect>,
     taken: u64,
     next_conn: u64,
     next_token: DiskOpId,
@@ -37,7 +36,7 @@ impl Outbox {
     }
 
     #[inline]
-    pub(crate) fn pop_output(&mut self) -> Option<PeerOutput> {
+    pub(crate) fn pop(&mut self) -> Option<Effect> {
         self.taken += 1;
         self.effects.pop_front()
     }
@@ -47,23 +46,9 @@ impl Outbox {
         self.taken
     }
 
-    /// Returns the next effect, and discards the notices before it.
-    #[cfg(test)]
-    pub(crate) fn pop(&mut self) -> Option<Effect> {
-        loop {
-            if let PeerOutput::Effect(effect) = self.pop_output()? {
-                return Some(effect);
-            }
-        }
-    }
-
     #[inline]
     pub(crate) fn push(&mut self, effect: Effect) {
-        self.effects.push_back(PeerOutput::Effect(effect));
-    }
-
-    pub(crate) fn notify(&mut self, notice: Notice) {
-        self.effects.push_back(PeerOutput::Notice(notice));
+        self.effects.push_back(effect);
     }
 
     pub(crate) fn dial(
@@ -92,10 +77,10 @@ impl Outbox {
     /// Sends bytes, appending them to the last effect if that is a send on the same connection.
     pub(crate) fn send_coalesced(&mut self, conn: ConnId, bytes: Cow<'_, [u8]>) {
         match self.effects.back_mut() {
-            Some(PeerOutput::Effect(Effect::Send {
+            Some(Effect::Send {
                 conn: last,
                 bytes: before,
-            })) if *last == conn && before.len() < MAX_COALESCED_BYTES => {
+            }) if *last == conn && before.len() < MAX_COALESCED_BYTES => {
                 before.extend_from_slice(&bytes)
             }
             _ => self.send(conn, bytes.into_owned()),
@@ -105,15 +90,15 @@ impl Outbox {
     /// Like [`Outbox::send_coalesced`], and also joins the send of the previous transaction. That send
     /// moves to the end of the queue, so no packet overtakes the effect that justifies it.
     pub(crate) fn send_batched(&mut self, conn: ConnId, bytes: &[u8]) {
-        let may_pass = |output: &PeerOutput| match output {
-            PeerOutput::Effect(Effect::Send { conn: other, .. }) => *other != conn,
-            PeerOutput::Effect(Effect::Disk { op, .. }) => matches!(op, DiskOp::Append(_)),
-            PeerOutput::Effect(Effect::Apply(_)) => true,
+        let may_pass = |output: &Effect| match output {
+            Effect::Send { conn: other, .. } => *other != conn,
+            Effect::Disk { op, .. } => matches!(op, DiskOp::Append(_)),
+            Effect::Apply(_) => true,
             _ => false,
         };
         let recent = self.effects.iter().enumerate().rev();
         let barrier = (recent.take(MAX_BATCH_DISTANCE)).find(|(_, output)| !may_pass(output));
-        if let Some((index, PeerOutput::Effect(Effect::Send { .. }))) = barrier
+        if let Some((index, Effect::Send { .. })) = barrier
             && let Some(send) = self.effects.remove(index)
         {
             self.effects.push_back(send);

@@ -12,7 +12,7 @@ use crate::time::ClockReading;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use zooid_zab::mutations::{PeerSafeguard, without};
-use zooid_zab::{ConnId, DiskOp, Input, Notice, Proposal, Role, Sid};
+use zooid_zab::{ConnId, DiskOp, Input, Proposal, Role, Sid};
 
 /// The longest hold, ms, unless `syncLimit` is longer. It bounds the age of reads in local sessions,
 /// which have no lease.
@@ -301,31 +301,28 @@ impl Member {
     }
 
     #[inline(never)]
-    pub(super) fn on_notice(&mut self, notice: Notice, now: ClockReading) {
-        match notice {
-            Notice::LearnerJoined { conn, sid } if self.core.has_fast_failover() => {
-                let learners = &mut self.failover.learners;
-                if (learners.len() < MAX_KNOWN_LEARNERS || learners.contains_key(&sid))
-                    && let Some(previous) = learners.insert(sid, conn)
-                {
-                    // The learner may have kept its clients, which do not resume their sessions.
-                    let [from, to] = [previous, conn].map(|conn| SessionOwner::Learner(conn.0));
-                    self.shared.sessions.transfer(from, to);
-                }
-            }
-            Notice::RenewalRequested { conn, sessions } => {
-                let rejected = self.core.extend_sessions(conn, sessions, now);
-                self.flush_deadlines();
-                self.peer.confirm_renewal(conn, rejected);
-            }
-            Notice::ProvenanceChanged {
-                provenance,
-                is_urgent,
-                ..
-            } => self.shared.provenance.publish(*provenance, is_urgent),
-            Notice::Renewed { rejected } => self.core.renewed(&rejected, now),
-            _ => {}
+    pub(super) fn on_learner_joined(&mut self, conn: ConnId, sid: Sid) {
+        let learners = &mut self.failover.learners;
+        if self.core.has_fast_failover()
+            && (learners.len() < MAX_KNOWN_LEARNERS || learners.contains_key(&sid))
+            && let Some(previous) = learners.insert(sid, conn)
+        {
+            // The learner may have kept its clients, which do not resume their sessions.
+            let [from, to] = [previous, conn].map(|conn| SessionOwner::Learner(conn.0));
+            self.shared.sessions.transfer(from, to);
         }
+    }
+
+    #[inline(never)]
+    pub(super) fn renew_sessions(
+        &mut self,
+        conn: ConnId,
+        sessions: Vec<zooid_proto::quorum::Touch>,
+        now: ClockReading,
+    ) {
+        let rejected = self.core.extend_sessions(conn, sessions, now);
+        self.flush_deadlines();
+        self.peer.confirm_renewal(conn, rejected);
     }
 
     /// Starts a shutdown, after which the driver submits no more requests. Those already submitted are

@@ -24,8 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use zooid_proto::OpCode;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, Peer, PeerOutput, Proposal, RecoveredPeerState, Role,
-    Sid, TransferError,
+    ConnId, DiskOp, DiskOpId, Effect, Input, Peer, Proposal, RecoveredPeerState, Role, Sid,
+    TransferError,
 };
 
 /// One member of an ensemble.
@@ -59,7 +59,6 @@ pub struct Member {
 }
 
 /// Work for the driver of a member.
-#[non_exhaustive]
 pub enum MemberOutput {
     /// Any effect of the peer but [`Effect::Disk`].
     Effect(Effect),
@@ -396,15 +395,8 @@ impl Member {
             }
             self.flush_to_peer(now);
             let mut idle = true;
-            while let Some(output) = self.peer.poll_output() {
+            while let Some(effect) = self.peer.poll_output() {
                 idle = false;
-                let effect = match output {
-                    PeerOutput::Effect(effect) => effect,
-                    PeerOutput::Notice(notice) => {
-                        self.on_notice(notice, now);
-                        continue;
-                    }
-                };
                 if let Some(effect) = self.execute(effect, now) {
                     // Sends can be batched. Any other effect must reach the driver before later
                     // transactions change the state that it refers to.
@@ -581,6 +573,13 @@ impl Member {
                 self.release_clients("the leader sends a snapshot", now);
                 return Some(MemberOutput::Effect(effect));
             }
+            Effect::LearnerJoined { conn, sid } => self.on_learner_joined(conn, sid),
+            Effect::RenewalRequested { conn, sessions } => self.renew_sessions(conn, sessions, now),
+            Effect::Renewed { rejected } => self.core.renewed(&rejected, now),
+            Effect::ProvenanceChanged {
+                provenance,
+                is_urgent,
+            } => self.shared.provenance.publish(*provenance, is_urgent),
             _ => return Some(MemberOutput::Effect(effect)),
         }
         None

@@ -428,7 +428,6 @@ impl EnsembleEngine {
                     self.submit_to_disk(job);
                     continue;
                 }
-                _ => unreachable!("the runtime handles every output of a member"),
             };
             match effect {
                 Effect::Dial {

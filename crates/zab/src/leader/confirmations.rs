@@ -16,7 +16,6 @@ use crate::handler::{LearnerHandler, Stage};
 use crate::handlers::LearnerHandlers;
 use crate::io::{ConnId, Effect};
 use crate::mutations::{PeerSafeguard, without};
-use crate::notice::Notice;
 use crate::renewal;
 
 /// The rounds of one leader, and the answers that wait for them. No request waits for a running round.
@@ -263,7 +262,7 @@ impl Leader {
     #[inline(never)]
     fn answer_renewal(&self, conn: ConnId, rejected: Vec<Touch>, core: &mut PeerContext) {
         if conn == ConnId::LOCAL {
-            core.out.notify(Notice::Renewed { rejected });
+            core.out.push(Effect::Renewed { rejected });
         } else if self.handlers.is_up_to_date(conn) {
             let bytes = renewal::encode(SESSIONS_RENEWED, &rejected);
             core.out.send_coalesced(conn, bytes.into());

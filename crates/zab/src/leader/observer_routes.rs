@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use crate::core::PeerContext;
+use crate::io::Effect;
 use crate::io::{ConnId, Sid};
-use crate::notice::Notice;
 use crate::relay::{self, OBSERVER_REVOKED};
 
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl ObserverRoutes {
             revoke(previous, sid, core);
         }
         let conn = master.relayed(route.number);
-        core.out.notify(Notice::LearnerJoined { conn, sid });
+        core.out.push(Effect::LearnerJoined { conn, sid });
     }
 
     /// Records the observer, if any, from which the next requests on `master` come.

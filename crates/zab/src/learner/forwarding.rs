@@ -15,7 +15,6 @@ use zooid_proto::txn::kind::CLOSE_SESSION;
 use super::{Learner, State};
 use crate::core::{NextRole, PeerContext};
 use crate::io::{ConnId, Effect, LearnerRequest, Proposal, Sid};
-use crate::notice::Notice;
 use crate::relay::{self, OBSERVER_JOINED, REQUEST_ORIGIN};
 use crate::{reconfig, renewal};
 
@@ -338,7 +337,7 @@ impl Learner {
             }
         };
         match forwarding.renewals.pop_front() {
-            Some(RequestOrigin::Local) => core.out.notify(Notice::Renewed { rejected }),
+            Some(RequestOrigin::Local) => core.out.push(Effect::Renewed { rejected }),
             Some(RequestOrigin::Observer(conn)) if self.observers.is_up_to_date(conn) => {
                 let bytes = renewal::encode(SESSIONS_RENEWED, &rejected);
                 core.out.send_coalesced(conn, bytes.into());

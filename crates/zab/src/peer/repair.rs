@@ -10,9 +10,9 @@ use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use super::{Peer, State};
 use crate::connection_manager::MAX_REDIAL_DELAY_MS;
 use crate::core::NextRole;
+use crate::io::Effect;
 use crate::io::{Proposal, Sid};
 use crate::mutations::RepairSafeguard;
-use crate::notice::Notice;
 use crate::options::PeerOptions;
 use crate::reconfig::header;
 use crate::repair::{
@@ -433,7 +433,7 @@ impl Peer {
                 || new.voters != old.voters
                 || new.standalone_after != old.standalone_after;
             data.stored.clone_from(new);
-            core.out.notify(Notice::ProvenanceChanged {
+            core.out.push(Effect::ProvenanceChanged {
                 provenance: Box::new(new.clone()),
                 is_urgent,
             });

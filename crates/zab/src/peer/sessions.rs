@@ -4,14 +4,13 @@ use zooid_proto::quorum::Touch;
 
 use super::{Peer, State};
 use crate::io::{ConnId, Effect};
-use crate::notice::{Notice, PeerOutput};
 
 impl Peer {
-    /// Returns the next effect or notice. The driver must call this until it returns `None`.
+    /// Returns the next effect. The driver must call this until it returns `None`.
     #[inline]
-    pub fn poll_output(&mut self) -> Option<PeerOutput> {
-        let output = self.core.out.pop_output()?;
-        if let PeerOutput::Effect(Effect::Role(role)) = &output {
+    pub fn poll_output(&mut self) -> Option<Effect> {
+        let output = self.core.out.pop()?;
+        if let Effect::Role(role) = &output {
             self.role = *role;
         }
         Some(output)
@@ -59,11 +58,11 @@ impl Peer {
         matches!(&self.state, State::Learning(learner) if learner.has_moved_to_observer(session))
     }
 
-    /// Asks the leader to extend sessions. [`Notice::Renewed`] follows, unless the role ends first.
+    /// Asks the leader to extend sessions. [`Effect::Renewed`] follows, unless the role ends first.
     /// It requires [`Peer::leader_has_fast_failover`].
     pub fn renew_sessions(&mut self, sessions: Vec<Touch>) {
         match &mut self.state {
-            State::Leading(_) => self.core.out.notify(Notice::RenewalRequested {
+            State::Leading(_) => self.core.out.push(Effect::RenewalRequested {
                 conn: ConnId::LOCAL,
                 sessions,
             }),
@@ -72,7 +71,7 @@ impl Peer {
         }
     }
 
-    /// Leader only: the reply to [`Notice::RenewalRequested`].
+    /// Leader only: the reply to [`Effect::RenewalRequested`].
     pub fn confirm_renewal(&mut self, conn: ConnId, rejected: Vec<Touch>) {
         if let State::Leading(leader) = &mut self.state {
             leader.confirm_renewal(conn, rejected, &mut self.core);

@@ -62,10 +62,7 @@ impl Harness {
     }
 
     pub(crate) fn effects(&mut self) {
-        while let Some(output) = self.peer.poll_output() {
-            let zooid_zab::PeerOutput::Effect(effect) = output else {
-                continue;
-            };
+        while let Some(effect) = self.peer.poll_output() {
             match &effect {
                 Effect::Dial { conn, port, .. } => match port {
                     Port::Election => self.election.push(*conn),

@@ -185,10 +185,7 @@ fn silence(seed: u64, delay_ms: u64) -> u64 {
         now += 1;
         assert!(now < start + 20_000, "it looks for a leader again");
         harness.peer.handle(Input::Tick, now);
-        while let Some(output) = harness.peer.poll_output() {
-            let zooid_zab::PeerOutput::Effect(effect) = output else {
-                continue;
-            };
+        while let Some(effect) = harness.peer.poll_output() {
             harness.done.push(effect);
         }
     }

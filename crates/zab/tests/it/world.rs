@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use zooid_proto::quorum::{SnapshotDecoder, SnapshotEncoder, SnapshotItem, StreamedNode};
 use zooid_proto::records::StatPersisted;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Notice, Peer, PeerOptions, PeerOutput,
-    PeerSettings, Port, Proposal, RecoveredPeerState, Role, Sid,
+    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerSettings, Port,
+    Proposal, RecoveredPeerState, Role, Sid,
 };
 
 /// The durable state of a server.
@@ -537,11 +537,15 @@ impl World {
             };
             match peer.poll_output() {
                 None => return,
-                Some(PeerOutput::Effect(effect)) => self.effect(sid, effect),
-                Some(PeerOutput::Notice(Notice::ProvenanceChanged { provenance, .. })) => {
+                Some(Effect::ProvenanceChanged { provenance, .. }) => {
                     server.options.provenance = Some(*provenance)
                 }
-                Some(PeerOutput::Notice(_)) => {}
+                Some(
+                    Effect::LearnerJoined { .. }
+                    | Effect::RenewalRequested { .. }
+                    | Effect::Renewed { .. },
+                ) => {}
+                Some(effect) => self.effect(sid, effect),
             }
         }
     }

@@ -8,8 +8,8 @@ use zooid_proto::zxid::make;
 use zooid_proto::{Jute, OpCode, Writer};
 use zooid_zab::java::JavaRelease;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerOutput,
-    PeerSettings, Proposal, Role, Sid,
+    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerSettings,
+    Proposal, Role, Sid,
 };
 
 use super::checks::{Coverage, Invariant};
@@ -287,10 +287,8 @@ impl Step<'_> {
     }
 
     fn execute_outputs(&mut self) {
-        while let Some(output) = self.process.peer.poll_output() {
-            if let PeerOutput::Effect(effect) = output {
-                self.execute(effect);
-            }
+        while let Some(effect) = self.process.peer.poll_output() {
+            self.execute(effect);
         }
         let completed = self.process.peer.completed_barrier();
         let is_complete = |sent: &mut Sent| completed == Some(sent.number as u64);

@@ -516,7 +516,6 @@ impl Simulation {
             match output {
                 MemberOutput::Effect(effect) => self.effect(s, effect),
                 MemberOutput::Disk(job) => self.disk(s, job),
-                _ => unreachable!("the simulator handles every output of a member"),
             }
             if self.failure.is_some() {
                 return;
