@@ -38,6 +38,7 @@ impl Server {
             log: Vec::new(),
             recent: Vec::new(),
             may_have_lost_data: false,
+            origin: Default::default(),
         };
         let settings = Settings {
             server_id: index as u8 + 1,

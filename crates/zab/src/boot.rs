@@ -1,9 +1,13 @@
 //! The settings and the recovered state that a peer starts with.
 
+use zooid_proto::members::Member;
+use zooid_proto::provenance::{Position, Provenance};
+
 use crate::io::{Proposal, Sid};
+use crate::own_hosts::IsLocalFn;
 
 /// Settings that are fixed for the lifetime of the server.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct PeerSettings {
     /// This server's ID.
     pub sid: Sid,
@@ -70,6 +74,23 @@ pub struct PeerSettings {
     /// Whether this server writes its log while it is an observer (`syncEnabled`). If not, its disk
     /// holds only the last snapshot that it received.
     pub observer_logs: bool,
+    /// Whether this server, whenever it leads, tells its learners that the state machine understands
+    /// Zooid's extensions ([`EXTENDED_PROTOCOL_VERSION`](zooid_proto::quorum::EXTENDED_PROTOCOL_VERSION)).
+    pub announces_extensions: bool,
+    /// Enables the protocol extensions that hide a change of leader from clients. It implies
+    /// `announces_extensions`.
+    pub fast_failover: bool,
+    /// The shortest silence after which fast failover suspects a member. It is limited to between
+    /// 500 ms and `syncLimit`.
+    pub failure_timeout_ms: Option<u64>,
+    /// Whether the log is acknowledged without a sync (`forceSync=no`).
+    pub skips_sync: bool,
+    /// Whether the server founds no ensemble while a voter is absent, which may still have its former data.
+    pub awaits_all_voters: bool,
+    /// This server's line in its configuration. A stored membership may come from another host's disk.
+    pub configured_line: Option<Member>,
+    /// Lets the server recognise that a membership gives its ID to another host.
+    pub is_local: Option<IsLocalFn>,
     /// The seed for all random choices.
     pub seed: u64,
 }
@@ -106,6 +127,13 @@ impl PeerSettings {
             leader_down_ms: 0,
             observer_election_delay_ms: 0,
             observer_logs: true,
+            announces_extensions: false,
+            fast_failover: false,
+            failure_timeout_ms: None,
+            skips_sync: false,
+            awaits_all_voters: false,
+            configured_line: None,
+            is_local: None,
             seed: sid as u64,
         }
     }
@@ -128,7 +156,7 @@ pub enum LogSyncPolicy {
 
 /// The state recovered from disk. The driver must sync it first, because the tail of the log may
 /// not be durable after a crash.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct RecoveredPeerState {
     /// The server's settings.
     pub params: PeerSettings,
@@ -150,4 +178,27 @@ pub struct RecoveredPeerState {
     pub recent: Vec<Proposal>,
     /// Set if the server may have lost data. It then votes for no candidate.
     pub may_have_lost_data: bool,
+    /// Where the data comes from.
+    pub origin: DataOrigin,
+}
+
+/// What a start has found out about the data, besides its content. The default knows nothing, as Java.
+#[derive(Debug, Clone, Default)]
+pub struct DataOrigin {
+    /// Whether the state is a restored backup that has never been part of a quorum.
+    ///
+    /// Separate restores choose different epochs, so this server's last zxid may mean something else
+    /// to its leader, and it requests a snapshot. The recovered `current_epoch` should be the lowest
+    /// that any restore of the backup can choose, so that every member that has served outvotes it.
+    pub is_unused_restore: bool,
+    /// The stored provenance, which enables self-repair. The driver must store each
+    /// [`Effect::ProvenanceChanged`](crate::Effect::ProvenanceChanged).
+    pub provenance: Option<Provenance>,
+    /// For a damaged member, the position beyond which it is known to have acknowledged nothing.
+    pub max_acknowledged: Option<Position>,
+    /// The newest stored membership. If it omits this server, the server starts with a copy that lists
+    /// it, which no other member may take for a committed one.
+    pub stored_membership: Option<String>,
+    /// Whether the server is empty because a wrong directory hides its database.
+    pub has_hidden_data: bool,
 }

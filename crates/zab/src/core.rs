@@ -97,7 +97,7 @@ pub(crate) struct PeerContext {
     pub(crate) is_operators_choice: bool,
     /// Whether this server tells its learners that it understands Zooid's extensions.
     pub(crate) announces_extensions: bool,
-    /// See [`Peer::enable_fast_failover`](crate::Peer::enable_fast_failover).
+    /// See [`PeerSettings::fast_failover`].
     pub(crate) fast_failover: bool,
     /// Whether this server, as leader, tells its followers what it has logged.
     pub(crate) offers_conditional_commit: bool,
@@ -111,7 +111,7 @@ pub(crate) struct PeerContext {
     pub(crate) yielded_epoch: i64,
     /// `currentEpoch` when the server started.
     pub(crate) startup_epoch: i64,
-    /// The last zxid at startup, if the state is an [unused restore](crate::PeerOptions::is_unused_restore).
+    /// The last zxid at startup, if the state is an [unused restore](crate::DataOrigin::is_unused_restore).
     pub(crate) restored_zxid: Option<i64>,
     /// An observer's position among its masters, which persists across roles.
     pub(crate) masters: MasterRotation,

@@ -32,7 +32,6 @@ mod log_limiter;
 mod master_rotation;
 #[cfg_attr(not(feature = "mutations"), doc(hidden))]
 pub mod mutations;
-mod options;
 mod outbox;
 mod own_hosts;
 mod peer;
@@ -49,7 +48,7 @@ mod sync;
 mod transfer_error;
 mod vote;
 
-pub use boot::{LogSyncPolicy, PeerSettings, RecoveredPeerState};
+pub use boot::{DataOrigin, LogSyncPolicy, PeerSettings, RecoveredPeerState};
 pub use cause::ElectionCause;
 pub use conditional_commit::{LOGGED, REQUEST_LOGGED};
 pub use headroom::Headroom;
@@ -58,7 +57,6 @@ pub use io::{
 };
 pub use log_limiter::LogLimiter;
 pub use mutations::report::ReportSafeguard;
-pub use options::PeerOptions;
 pub use own_hosts::{IsLocalFn, OwnHosts};
 pub use peer::Peer;
 pub use peer::view::{JoinFailure, MemberView, QuorumView};

@@ -29,7 +29,6 @@ use crate::io::{ConnId, Effect, Input, Port, Role, Sid};
 use crate::java::JavaQuirk;
 use crate::leader::{self, Leader};
 use crate::learner::Learner;
-use crate::options::PeerOptions;
 use crate::own_hosts::OwnHosts;
 use crate::quorum::QuorumVerifier;
 use crate::reconfig::{self, ReconfigRequest};
@@ -111,16 +110,13 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Like [`Peer::with_options`], without any extension.
-    pub fn new(boot: RecoveredPeerState, now: u64) -> Peer {
-        Peer::with_options(boot, &PeerOptions::default(), now)
-    }
-
     /// Creates a peer at time `now` (ms) and starts an election. If the recovered state is
     /// inconsistent, the peer's only effect is [`Effect::Fatal`].
-    pub fn with_options(mut boot: RecoveredPeerState, options: &PeerOptions, now: u64) -> Peer {
+    pub fn new(mut boot: RecoveredPeerState, now: u64) -> Peer {
+        let origin = std::mem::take(&mut boot.origin);
+        let data = DataMonitor::new(&boot.params, &origin, now);
         let stored_epoch = boot.current_epoch;
-        let provenance = (options.provenance.as_ref()).map(|stored| reconcile(stored, &mut boot));
+        let provenance = (origin.provenance.as_ref()).map(|stored| reconcile(stored, &mut boot));
         let (committed, seen, error) = match configurations(&boot) {
             Ok((committed, seen)) => (committed, seen, None),
             Err(error) => (
@@ -144,29 +140,29 @@ impl Peer {
             election_ms: None,
             election_cause: ElectionCause::Startup,
             monitor: Monitor::default(),
-            data: DataMonitor::new(options, now),
+            data,
             failures: 0,
             join_failures: JoinFailures::default(),
             not_before: now,
             has_withdrawn: false,
         };
         let core = &mut peer.core;
-        let own = (options.configured_line.as_ref()).or(core.committed.member(core.params.sid));
-        core.own_hosts = OwnHosts::new(own, options.is_local);
+        let own = (core.params.configured_line.as_ref()).or(core.committed.member(core.params.sid));
+        core.own_hosts = OwnHosts::new(own, core.params.is_local);
         core.exits_if_displaced(&core.committed.clone());
         if is_unlogged {
             (core.store).next_config(core.committed.text(), &mut core.out);
         }
-        core.restored_zxid = options.is_unused_restore.then(|| core.store.end());
+        core.restored_zxid = origin.is_unused_restore.then(|| core.store.end());
         if let Some(provenance) = provenance {
             core.repair.unused_detour = repair::unused_detour(&provenance, &boot.recent);
             core.store.provenance = provenance;
             core.repair.is_enabled = true;
-            core.repair.has_hidden_data = options.has_hidden_data;
-            core.repair.tolerates_loss = options.skips_sync || core.params.oracle;
+            core.repair.has_hidden_data = origin.has_hidden_data;
+            core.repair.tolerates_loss = core.params.skips_sync || core.params.oracle;
             core.fast_failover_since = core.fast_failover_since.max(stored_epoch + 1);
         }
-        if let Some(Ok(stored)) = (options.stored_membership.as_deref()).map(QuorumVerifier::parse)
+        if let Some(Ok(stored)) = (origin.stored_membership.as_deref()).map(QuorumVerifier::parse)
             && core.committed.version() > 0
         {
             let _ = core.activate(&Arc::new(stored), None);
@@ -176,7 +172,7 @@ impl Peer {
             None => peer.log_transition(NextRole::Look),
         }
         peer.run_transitions();
-        peer.enable(options);
+        peer.enable_extensions();
         peer
     }
 

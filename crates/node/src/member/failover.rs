@@ -97,11 +97,6 @@ impl FailoverState {
 }
 
 impl Member {
-    /// See [`Peer::set_failure_timeout`](zooid_zab::Peer::set_failure_timeout).
-    pub fn set_failure_timeout(&mut self, ms: u64) {
-        self.peer.set_failure_timeout(ms);
-    }
-
     /// Whether a truncation is in flight that leaves the tree as it is, because the tree contains none
     /// of the transactions to remove.
     pub fn keeps_tree(&self) -> bool {

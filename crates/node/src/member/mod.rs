@@ -77,10 +77,14 @@ const READ_ONLY_GRACE_MS: i64 = 2000;
 
 impl Member {
     /// Creates a member for a recovered state.
-    pub fn new(shared: Arc<ServerState>, boot: RecoveredPeerState, now: ClockReading) -> Member {
+    pub fn new(
+        shared: Arc<ServerState>,
+        mut boot: RecoveredPeerState,
+        now: ClockReading,
+    ) -> Member {
         let config = boot.config.clone();
-        let mut peer = Peer::new(boot, now.mono_ms as u64);
-        peer.enable_fast_failover();
+        boot.params.fast_failover = true;
+        let peer = Peer::new(boot, now.mono_ms as u64);
         Member::with_peer(shared, peer, config, now)
     }
 
@@ -88,12 +92,12 @@ impl Member {
     /// election as Java does.
     pub fn without_fast_failover(
         shared: Arc<ServerState>,
-        boot: RecoveredPeerState,
+        mut boot: RecoveredPeerState,
         now: ClockReading,
     ) -> Member {
         let config = boot.config.clone();
-        let mut peer = Peer::new(boot, now.mono_ms as u64);
-        peer.announce_extensions();
+        boot.params.announces_extensions = true;
+        let peer = Peer::new(boot, now.mono_ms as u64);
         Member::with_peer(shared, peer, config, now)
     }
 

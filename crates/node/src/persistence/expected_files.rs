@@ -17,8 +17,8 @@ use zooid_store::record::{Record, RecordImage};
 use zooid_store::recover::{LogExtent, RecoveryBase, RecoveryResult};
 use zooid_store::truncate::TruncationResult;
 use zooid_store::{DataDirs, FileSystem, StoreError};
-use zooid_zab::PeerOptions;
 use zooid_zab::mutations::RepairSafeguard;
+use zooid_zab::{DataOrigin, PeerSettings};
 
 /// The number of snapshots that the record lists.
 const MAX_RECORDED_SNAPSHOTS: usize = 32;
@@ -49,15 +49,15 @@ pub struct ScrubStats {
 
 impl StorageState {
     /// Passes what startup has found to a member's peer.
-    pub fn configure(&self, options: &mut PeerOptions) {
+    pub fn configure(&self, params: &mut PeerSettings, origin: &mut DataOrigin) {
         if self.awaits_all_voters() {
-            options.awaits_all_voters = true;
+            params.awaits_all_voters = true;
         }
         if let Some(recorder) = self.recorder.get() {
             let record = &recorder.written.lock().record;
-            options.provenance = Some(record.provenance.clone());
-            options.max_acknowledged = record.stopped_at;
-            options.skips_sync = recorder.mode.skips_sync;
+            origin.provenance = Some(record.provenance.clone());
+            origin.max_acknowledged = record.stopped_at;
+            params.skips_sync = recorder.mode.skips_sync;
         }
     }
 

@@ -139,6 +139,7 @@ pub fn boot(
             observer_election_delay_ms: ensemble.observer_election_delay_ms,
             observer_logs: ensemble.observer_logs,
             seed,
+            ..PeerSettings::of(ensemble.sid)
         },
         config: membership.to_string(),
         next_config: config.next_membership.as_ref().map(Membership::to_string),
@@ -148,6 +149,7 @@ pub fn boot(
         log: tail.runs,
         recent: tail.recent.into(),
         may_have_lost_data: last_zxid < 0,
+        origin: Default::default(),
     }
 }
 

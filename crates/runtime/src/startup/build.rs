@@ -39,7 +39,7 @@ use zooid_node::recover::CommittedLogTail;
 use zooid_node::{ServerCore, ServerState};
 use zooid_store::layout::DirLocks;
 use zooid_store::log::{LogOptions, LogWriter};
-use zooid_zab::{DiskOp, Peer, PeerOptions};
+use zooid_zab::{DiskOp, Peer};
 
 /// A server that logs fewer batches than this writes no zeros ahead of its log.
 const ZERO_FILL_WARMUP_BATCHES: u64 = 32;
@@ -340,28 +340,30 @@ impl CoreDependencies<'_> {
         if config.linearizable_reads {
             self.shared.enable_linearizable_reads();
         }
-        let mut options = PeerOptions::default();
-        options.announces_extensions = true;
-        options.fast_failover = config.fast_failover;
-        options.failure_timeout_ms = Some(config.failure_timeout_ms);
-        options.is_unused_restore = restore_epoch.is_some();
+        boot.params.announces_extensions = true;
+        boot.params.fast_failover = config.fast_failover;
+        boot.params.failure_timeout_ms = Some(config.failure_timeout_ms);
+        boot.origin.is_unused_restore = restore_epoch.is_some();
         let line = configured_membership(config).0.members.remove(&member.sid);
-        options.configured_line = line;
-        options.has_hidden_data = crate::storage::nested_database::explain(config, dirs).is_some();
-        options.is_local = Some(crate::net::listen::is_local);
+        boot.params.configured_line = line;
+        boot.origin.has_hidden_data =
+            crate::storage::nested_database::explain(config, dirs).is_some();
+        boot.params.is_local = Some(crate::net::listen::is_local);
         if let Some(stored) = stored {
-            options.stored_membership = Some(stored.to_string());
+            boot.origin.stored_membership = Some(stored.to_string());
         }
-        self.shared.storage.configure(&mut options);
+        self.shared
+            .storage
+            .configure(&mut boot.params, &mut boot.origin);
         // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
-        if let Some(provenance) = &mut options.provenance
+        if let Some(provenance) = &mut boot.origin.provenance
             && let Ok(lineage) = Lineage::new(dirs, provenance.timeline.clone())
         {
             provenance.timeline = lineage.into_timeline();
         }
         let max_busy = Duration::from_millis(boot.params.tick_ms * boot.params.sync_limit);
         let (membership, now) = (boot.config.clone(), clock.now());
-        let mut peer = Peer::with_options(boot, &options, now.mono_ms as u64);
+        let mut peer = Peer::new(boot, now.mono_ms as u64);
         let is_offered = config.conditional_commit;
         peer.set_conditional_commit(is_offered);
         let last_counter = config.last_counter;

@@ -13,7 +13,7 @@ use zooid_sim::disk::{Crash, Disk as Platter, FaultyFileSystem};
 use zooid_store::log::{LogOptions, LogWriter};
 use zooid_store::snapshot::Compression;
 use zooid_store::{DataDirs, FileSystem, kept};
-use zooid_zab::{DiskOp, PeerOptions};
+use zooid_zab::{DataOrigin, DiskOp, PeerSettings};
 
 const E1: i64 = 1 << 32;
 const E2: i64 = 2 << 32;
@@ -135,17 +135,16 @@ impl Server {
         task.finish(&self.shared, true).unwrap();
     }
 
-    fn peer_options(&self) -> PeerOptions {
-        let mut options = PeerOptions::default();
-        self.shared.storage.configure(&mut options);
-        options
+    fn origin(&self) -> DataOrigin {
+        let mut origin = DataOrigin::default();
+        self.shared
+            .storage
+            .configure(&mut PeerSettings::of(1), &mut origin);
+        origin
     }
 
     fn state(&self) -> (i64, Option<RecoveryCause>) {
-        let recovery = self
-            .peer_options()
-            .provenance
-            .and_then(|known| known.recovery);
+        let recovery = self.origin().provenance.and_then(|known| known.recovery);
         (self.shared.tree.read().last_processed_zxid(), recovery)
     }
 }
@@ -328,11 +327,7 @@ fn a_sole_voter_refuses_damage_after_a_kill_and_changes_nothing() {
 fn the_position_of_a_clean_stop_holds_until_the_next_write() {
     let files = stopped();
     remove(&files, &[LOG]);
-    let bound = |files| {
-        Server::start(files, &member())
-            .peer_options()
-            .max_acknowledged
-    };
+    let bound = |files| Server::start(files, &member()).origin().max_acknowledged;
     assert_eq!(
         [bound(&files), bound(&files)],
         [Some(Position::new(2, LAST)); 2]
@@ -515,10 +510,7 @@ fn a_detour_is_recorded_in_an_epoch_that_the_member_has_not_served() {
         server.run(DiskOp::AcceptedEpoch(3));
         server.run(DiskOp::CurrentEpoch(3));
         for options in [&alone, &alone, &member()] {
-            let found = Server::start(&files, options)
-                .peer_options()
-                .provenance
-                .unwrap();
+            let found = Server::start(&files, options).origin().provenance.unwrap();
             assert_eq!(
                 (found.standalone_after, found.committed.epoch, found.voters),
                 (Some(LAST), 3, None)

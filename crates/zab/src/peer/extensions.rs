@@ -4,48 +4,23 @@ use super::{Peer, State};
 use crate::cause::ElectionCause;
 use crate::io::{ConnId, Sid};
 use crate::java::JavaQuirk;
-use crate::options::PeerOptions;
 use crate::transfer_error::TransferError;
 
 /// The listed voters get this long to connect after a start.
 const STRANDED_DELAY_MS: u64 = 1000;
 
 impl Peer {
-    /// Turns on what `options` selects, and leaves the rest as it is.
-    pub(super) fn enable(&mut self, options: &PeerOptions) {
+    /// Turns on what the settings select.
+    pub(super) fn enable_extensions(&mut self) {
         let core = &mut self.core;
-        core.announces_extensions |= options.announces_extensions || options.fast_failover;
-        if let Some(ms) = options.failure_timeout_ms {
+        core.announces_extensions = core.params.announces_extensions || core.params.fast_failover;
+        if let Some(ms) = core.params.failure_timeout_ms {
             core.elections.detector.timing.set_min_timeout(ms);
         }
-        if options.fast_failover {
+        if core.params.fast_failover {
             core.fast_failover = true;
             self.configure_detection();
         }
-    }
-
-    /// Sets [`PeerOptions::announces_extensions`]. Call it before the first input.
-    pub fn announce_extensions(&mut self) {
-        self.enable(&PeerOptions {
-            announces_extensions: true,
-            ..PeerOptions::default()
-        });
-    }
-
-    /// Sets [`PeerOptions::fast_failover`]. Call it before the first input.
-    pub fn enable_fast_failover(&mut self) {
-        self.enable(&PeerOptions {
-            fast_failover: true,
-            ..PeerOptions::default()
-        });
-    }
-
-    /// Sets [`PeerOptions::failure_timeout_ms`]. Call it before the first input.
-    pub fn set_failure_timeout(&mut self, ms: u64) {
-        self.enable(&PeerOptions {
-            failure_timeout_ms: Some(ms),
-            ..PeerOptions::default()
-        });
     }
 
     pub(super) fn configure_detection(&mut self) {
@@ -54,7 +29,7 @@ impl Peer {
         core.elections.set_detection(is_enabled, core.params.oracle);
     }
 
-    /// Whether [`PeerOptions::fast_failover`] is set.
+    /// Whether `fast_failover` is set.
     pub fn has_fast_failover(&self) -> bool {
         self.core.fast_failover
     }
@@ -88,7 +63,7 @@ impl Peer {
     ///
     /// That is the case once it has been out of contact with both a leader and a
     /// quorum, or has not served while others did, for two suspicion timeouts (normally 1 s). It
-    /// ends when the server serves again, and requires [`PeerOptions::fast_failover`].
+    /// ends when the server serves again, and requires `fast_failover`.
     pub fn is_isolated(&self) -> bool {
         self.monitor.is_isolated
     }

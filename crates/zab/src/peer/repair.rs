@@ -8,12 +8,12 @@ use tracing::{error, info, warn};
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 
 use super::{Peer, State};
+use crate::boot::{DataOrigin, PeerSettings};
 use crate::connection_manager::MAX_REDIAL_DELAY_MS;
 use crate::core::NextRole;
 use crate::io::Effect;
 use crate::io::{Proposal, Sid};
 use crate::mutations::RepairSafeguard;
-use crate::options::PeerOptions;
 use crate::reconfig::header;
 use crate::repair::{
     DataReport, DataStatus, DigestTrace, DigestVerdict, Eligibility, VotingEvidence,
@@ -39,14 +39,14 @@ pub(super) struct DataMonitor {
     /// The last values passed to the driver and to the other members.
     stored: Provenance,
     sent: DataReport,
-    /// See [`PeerOptions::max_acknowledged`].
+    /// See [`DataOrigin::max_acknowledged`].
     max_acknowledged: Option<Position>,
     has_served: bool,
     /// Whether a review has seen the current role serve.
     is_service_recorded: bool,
     /// Set once a blank member has waited long enough for the other voters.
     may_found: bool,
-    /// See `PeerOptions::awaits_all_voters`.
+    /// See `PeerSettings::awaits_all_voters`.
     awaits_all_voters: bool,
     has_yielded_to_data: bool,
     next_divergence_repair: u64,
@@ -58,12 +58,12 @@ pub(super) struct DataMonitor {
 }
 
 impl DataMonitor {
-    pub(super) fn new(options: &PeerOptions, now: u64) -> DataMonitor {
+    pub(super) fn new(params: &PeerSettings, origin: &DataOrigin, now: u64) -> DataMonitor {
         DataMonitor {
             started_at: now,
-            awaits_all_voters: options.awaits_all_voters,
-            stored: options.provenance.clone().unwrap_or_default(),
-            max_acknowledged: options.max_acknowledged,
+            awaits_all_voters: params.awaits_all_voters,
+            stored: origin.provenance.clone().unwrap_or_default(),
+            max_acknowledged: origin.max_acknowledged,
             ..DataMonitor::default()
         }
     }

@@ -11,10 +11,9 @@ const LATENCY_MS: u64 = 10;
 /// How many network delays a proposal needs until a follower has applied it, if `disabled` turns the setting off.
 fn delays_to_follower(disabled: Sid) -> u64 {
     let mut world = World::new(3, 0);
-    world.servers.get_mut(&disabled).unwrap().prepare = |peer: &mut Peer| {
-        peer.enable_fast_failover();
-        peer.set_conditional_commit(false);
-    };
+    let server = world.servers.get_mut(&disabled).unwrap();
+    server.params.fast_failover = true;
+    server.prepare = |peer: &mut Peer| peer.set_conditional_commit(false);
     let mut net = Network::start(world, &[disabled], LATENCY_MS);
     net.write_interval_ms = 0;
     net.pass(100);
@@ -33,8 +32,8 @@ fn only_the_leader_turns_it_off() {
 fn with_lost_ack() -> (World, i64) {
     let mut world = World::new(3, 0);
     for server in world.servers.values_mut() {
-        server.options.fast_failover = true;
-        server.options.provenance = Some(Provenance::default());
+        server.params.fast_failover = true;
+        server.origin.provenance = Some(Provenance::default());
     }
     world.start_all();
     assert_eq!(world.settle(10_000), 3);
@@ -57,7 +56,7 @@ fn has_applied(world: &World, sid: Sid, zxid: i64) -> bool {
 }
 
 fn restart_without_fast_failover(world: &mut World, sid: Sid) {
-    world.servers.get_mut(&sid).unwrap().options.fast_failover = false;
+    world.servers.get_mut(&sid).unwrap().params.fast_failover = false;
     world.start(sid);
 }
 
@@ -91,7 +90,7 @@ fn a_wiped_follower_recovers_only_once_it_has_the_proposal_again() {
     let (mut world, zxid) = with_lost_ack();
     let server = world.servers.get_mut(&1).unwrap();
     server.disk = World::new(3, 0).servers[&1].disk.clone();
-    server.options.provenance = Some(Provenance::default());
+    server.origin.provenance = Some(Provenance::default());
     world.start(1);
     world.servers.get_mut(&1).unwrap().hold = true;
     while !world.serves(1) {

@@ -62,10 +62,8 @@ fn busy_leader_is_replaced_once_it_freezes() {
 #[test]
 fn a_longer_failure_timeout_on_the_leader_tolerates_its_pauses() {
     let mut world = World::new(3, 0);
-    world.servers.get_mut(&3).expect("a member").prepare = |peer| {
-        peer.enable_fast_failover();
-        peer.set_failure_timeout(4_000);
-    };
+    let leader = &mut world.servers.get_mut(&3).expect("a member").params;
+    (leader.fast_failover, leader.failure_timeout_ms) = (true, Some(4_000));
     let mut net = Network::start(world, &[3], 1);
     net.pass(1_000);
     let took = replace_frozen_leader(&mut net, 7_000, 4_100);

@@ -119,8 +119,8 @@ fn restored(gap: i64, sessions: i64) -> World {
         server.disk.base = vec![txn(0x1_0000_0001, 1, b"backup")];
         server.disk.base_zxid = epoch << 32 | sessions;
         (server.disk.current, server.disk.accepted) = (65_537, epoch);
-        server.options.announces_extensions = true;
-        server.options.is_unused_restore = true;
+        server.params.announces_extensions = true;
+        server.origin.is_unused_restore = true;
     }
     world
 }

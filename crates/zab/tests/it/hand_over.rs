@@ -238,13 +238,13 @@ fn member_whose_disk_stalls_during_an_election_is_isolated() {
 }
 
 /// The ways in which a member can lack fast failover.
-fn plain_members() -> Vec<fn(&mut zooid_zab::Peer)> {
+fn plain_members() -> Vec<fn(&mut crate::world::Server)> {
     vec![
-        zooid_zab::Peer::announce_extensions,
+        |server| server.params.announces_extensions = true,
         #[cfg(feature = "mutations")]
-        |peer| peer.imitate(zooid_zab::java::JavaRelease::V3_8),
+        |server| server.prepare = |peer| peer.imitate(zooid_zab::java::JavaRelease::V3_8),
         #[cfg(feature = "mutations")]
-        |peer| peer.imitate(zooid_zab::java::JavaRelease::V3_9),
+        |server| server.prepare = |peer| peer.imitate(zooid_zab::java::JavaRelease::V3_9),
     ]
 }
 
@@ -253,7 +253,7 @@ fn mixed(voters: i64, plain: &[Sid]) -> impl Iterator<Item = Network> {
     plain_members().into_iter().map(move |prepare| {
         let mut world = World::new(voters, 0);
         for sid in plain {
-            world.servers.get_mut(sid).unwrap().prepare = prepare;
+            prepare(world.servers.get_mut(sid).unwrap());
         }
         Network::start(world, plain, 1)
     })
@@ -309,7 +309,9 @@ fn member_that_is_rolled_back_gets_no_heartbeats() {
         let mut net = Network::new(3, 0);
         net.world.crash(1);
         net.pass(2_000);
-        net.world.servers.get_mut(&1).unwrap().prepare = prepare;
+        let server = net.world.servers.get_mut(&1).unwrap();
+        server.params.fast_failover = false;
+        prepare(server);
         net.world.start(1);
         net.settle(1_000);
         net.world.election_bytes.clear();

@@ -36,6 +36,7 @@ pub(crate) fn boot(sid: i64, voters: i64, log: &[(i64, i64)]) -> RecoveredPeerSt
         log: log.to_vec(),
         recent,
         may_have_lost_data: false,
+        origin: Default::default(),
     }
 }
 

@@ -11,8 +11,8 @@ fn protected(observers: i64, observer_master_port: u16) -> World {
         it.observer_master_port = observer_master_port;
     });
     for server in world.servers.values_mut() {
-        server.options.fast_failover = true;
-        server.options.provenance = Some(Provenance::default());
+        server.params.fast_failover = true;
+        server.origin.provenance = Some(Provenance::default());
         server.prepare = |peer: &mut Peer| peer.set_enforces_subtree_acls(true);
     }
     (1..=3).for_each(|sid| world.start(sid));
@@ -26,7 +26,7 @@ fn roll_back(world: &mut World, sid: Sid) {
     world.propose(3);
     world.pass(100);
     let server = world.servers.get_mut(&sid).unwrap();
-    server.options = Default::default();
+    (server.origin, server.params.fast_failover) = (Default::default(), false);
     server.prepare = |_| {};
     server.roles.clear();
     world.start(sid);

@@ -67,7 +67,7 @@ impl Network {
     pub(crate) fn start(mut world: World, plain: &[Sid], latency_ms: u64) -> Network {
         for (sid, server) in &mut world.servers {
             if !plain.contains(sid) {
-                server.prepare = Peer::enable_fast_failover;
+                server.params.fast_failover = true;
             }
         }
         world.start_all();

@@ -9,8 +9,8 @@ use crate::world::{Disk, Event, Rng, World, txn};
 fn new_world(voters: i64) -> World {
     let mut world = World::new(voters, 0);
     for server in world.servers.values_mut() {
-        server.options.fast_failover = true;
-        server.options.provenance = Some(Provenance::default());
+        server.params.fast_failover = true;
+        server.origin.provenance = Some(Provenance::default());
     }
     world
 }
@@ -44,13 +44,13 @@ type Volume = (Disk, Option<Provenance>);
 
 fn volume(world: &World, sid: Sid) -> Volume {
     let server = &world.servers[&sid];
-    (server.disk.clone(), server.options.provenance.clone())
+    (server.disk.clone(), server.origin.provenance.clone())
 }
 
 fn mount(world: &mut World, sid: Sid, volume: Volume) {
     world.crash(sid);
     let server = world.servers.get_mut(&sid).unwrap();
-    (server.disk, server.options.provenance) = volume;
+    (server.disk, server.origin.provenance) = volume;
 }
 
 fn wipe(world: &mut World, sid: Sid) {
@@ -60,7 +60,7 @@ fn wipe(world: &mut World, sid: Sid) {
 fn cut_log(world: &mut World, sid: Sid, entries: usize) {
     let server = world.servers.get_mut(&sid).unwrap();
     server.disk.log.truncate(entries);
-    server.options.provenance.as_mut().unwrap().recovery = Some(RecoveryCause::Damaged);
+    server.origin.provenance.as_mut().unwrap().recovery = Some(RecoveryCause::Damaged);
 }
 
 /// Appends two transactions as a standalone server.
@@ -68,7 +68,7 @@ fn write_alone(world: &mut World, sid: Sid) {
     world.crash(sid);
     let server = world.servers.get_mut(&sid).unwrap();
     let last = server.disk.log.last().map_or(0, |txn| txn.zxid);
-    (server.options.provenance.as_mut().unwrap()).serve_alone(last);
+    (server.origin.provenance.as_mut().unwrap()).serve_alone(last);
     (server.disk.log).extend([1, 2].map(|n| txn(last + n, 1, b"alone")));
 }
 
@@ -93,7 +93,7 @@ fn fork(world: &mut World, sid: Sid) {
     let disk = &mut server.disk;
     disk.base = std::mem::take(&mut disk.log);
     (disk.base_zxid, disk.current, disk.accepted) = (100 << 32, 100, 100);
-    (server.options.provenance.as_mut().unwrap()).fork(0x1_0000_0003, 100);
+    (server.origin.provenance.as_mut().unwrap()).fork(0x1_0000_0003, 100);
 }
 
 fn crash_all(world: &mut World) {
@@ -178,7 +178,7 @@ fn members_that_were_reset_found_nothing_while_a_voter_is_absent() {
                 .servers
                 .get_mut(&sid)
                 .unwrap()
-                .options
+                .params
                 .awaits_all_voters = true;
         }
         start(&mut world, &[2, 3]);
@@ -201,7 +201,7 @@ fn members_without_their_logs_follow_only_an_intact_copy() {
     ] {
         let mut world = with_lagging_member(serving(3));
         for (server, entries) in world.servers.values_mut().zip(kept) {
-            let known = server.options.provenance.insert(Provenance::default());
+            let known = server.origin.provenance.insert(Provenance::default());
             if let Some(entries) = entries {
                 server.disk.log.truncate(entries);
                 known.recovery = Some(RecoveryCause::MissingLog);
@@ -237,7 +237,7 @@ fn member_that_lost_data_waits_for_the_intact_copy() {
 fn cleanly_stopped_member_needs_only_a_copy_of_its_own_log() {
     let mut world = with_lagging_member(serving(3));
     let server = world.servers.get_mut(&2).unwrap();
-    server.options.max_acknowledged = Some(Position::new(1, 0x1_0000_0006));
+    server.origin.max_acknowledged = Some(Position::new(1, 0x1_0000_0006));
     cut_log(&mut world, 2, 1);
     start(&mut world, &[1, 2]);
     world.pass(10_000);
@@ -474,7 +474,7 @@ fn unused_restore_does_not_replace_a_newly_founded_ensemble() {
     let mut world = serving(3);
     crash_all(&mut world);
     fork(&mut world, 1);
-    world.servers.get_mut(&1).unwrap().options.is_unused_restore = true;
+    world.servers.get_mut(&1).unwrap().origin.is_unused_restore = true;
     mount(&mut world, 2, foreign_volume(0x1_0000_0001));
     start(&mut world, &[1, 2]);
     world.pass(10_000);
@@ -488,10 +488,10 @@ fn vote_that_an_empty_member_passes_on_merges_no_histories() {
     crash_all(&mut world);
     mount(&mut world, 1, foreign_volume(0x1_0000_0001));
     wipe(&mut world, 2);
-    world.servers.get_mut(&2).unwrap().options.provenance = None;
+    world.servers.get_mut(&2).unwrap().origin.provenance = None;
     for server in world.servers.values_mut() {
-        server.options.fast_failover = false;
-        server.options.announces_extensions = true;
+        server.params.fast_failover = false;
+        server.params.announces_extensions = true;
     }
     world.start_all();
     for _ in 0..100 {
@@ -545,7 +545,7 @@ fn minority_digest_is_repaired_even_on_the_leader() {
 fn diverged_observer_without_heartbeats_reconnects_to_the_voters() {
     let mut world = World::new(3, 1);
     for server in world.servers.values_mut() {
-        server.options.provenance = Some(Provenance::default());
+        server.origin.provenance = Some(Provenance::default());
     }
     world.start_all();
     write(&mut world);
@@ -624,7 +624,7 @@ fn start_of_an_epoch_is_published_with_its_first_transaction() {
     world.propose(leader);
     world.deliver();
     for server in world.servers.values() {
-        let timeline = &server.options.provenance.as_ref().unwrap().timeline;
+        let timeline = &server.origin.provenance.as_ref().unwrap().timeline;
         assert_eq!(timeline.last_epoch(), Some(1));
     }
 }

@@ -14,9 +14,9 @@ fn add(world: &mut World, sid: Sid, lines: &[String]) {
     let mut params = PeerSettings::of(sid);
     params.reconfig = true;
     world.add(params, lines.join("\n") + "\nversion=0");
-    let options = &mut world.servers.get_mut(&sid).unwrap().options;
-    (options.fast_failover, options.provenance) = (true, Some(Provenance::default()));
-    options.is_local = Some(|_| false);
+    let server = world.servers.get_mut(&sid).unwrap();
+    (server.params.fast_failover, server.origin.provenance) = (true, Some(Provenance::default()));
+    server.params.is_local = Some(|_| false);
 }
 
 fn serving(lines: &[String]) -> (World, Sid) {
@@ -55,7 +55,7 @@ fn server_exits_if_its_stored_membership_is_that_of_another_host() {
     let (mut world, _) = serving(&[1, 2, 3].map(member));
     world.crash(1);
     let line = Member::parse(1, "former:2888:3888", false).ok();
-    world.servers.get_mut(&1).unwrap().options.configured_line = line;
+    world.servers.get_mut(&1).unwrap().params.configured_line = line;
     world.start(1);
     world.deliver();
     let error = world.servers[&1].fatal.as_deref().expect("it exits");
@@ -149,7 +149,7 @@ fn removed_server_passes_on_only_a_committed_membership() {
         removed.disk.config.clone(),
         member(2).replace("participant", "observer"),
     );
-    removed.options.stored_membership = Some(committed.clone());
+    removed.origin.stored_membership = Some(committed.clone());
     let listed = format!("{own}\nversion={:x}", zxid - 1);
     removed.disk.config = committed.replace(&format!("version={zxid:x}"), &listed);
     assert_ne!(removed.disk.config, committed);
@@ -175,7 +175,7 @@ fn restart_during(world: &mut World, leader: Sid, joining: &str, wiped: &[Sid]) 
                 config,
                 ..Disk::default()
             };
-            server.options.provenance = Some(Provenance::default());
+            server.origin.provenance = Some(Provenance::default());
         }
     }
 }
@@ -212,7 +212,7 @@ fn former_holder_of_an_id_does_not_stand_in_for_the_joining_voter() {
 fn no_record_names_a_sole_voter_as_the_only_copy_once_it_has_a_learner() {
     let (world, _) = serving(&[member(1), member(2).replace("participant", "observer")]);
     for server in world.servers.values() {
-        let recorded = &server.options.provenance.as_ref().unwrap().voters;
+        let recorded = &server.origin.provenance.as_ref().unwrap().voters;
         assert_ne!(*recorded, Some([1].into()));
     }
 }
@@ -242,7 +242,7 @@ fn serving_quorum_stands_down_once_it_reaches_the_survivor_that_has_left_it_behi
         let line = member(1).replace("127.0.0.1", host);
         survivor.disk.config = format!("{line}\nversion=900000000");
         (survivor.disk.accepted, survivor.disk.current) = (9, 9);
-        survivor.options.provenance = None;
+        survivor.origin.provenance = None;
         world.start(1);
         world.pass(10_000);
         for sid in [2, 3] {
@@ -334,7 +334,7 @@ fn an_emptied_founder_awaits_the_voters_that_another_member_lists() {
             .servers
             .get_mut(&sid)
             .unwrap()
-            .options
+            .params
             .awaits_all_voters = true;
     }
     world.start(2);

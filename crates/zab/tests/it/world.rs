@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use zooid_proto::quorum::{SnapshotDecoder, SnapshotEncoder, SnapshotItem, StreamedNode};
 use zooid_proto::records::StatPersisted;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerSettings, Port,
+    ConnId, DataOrigin, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerSettings, Port,
     Proposal, RecoveredPeerState, Role, Sid,
 };
 
@@ -29,7 +29,7 @@ pub(crate) struct Server {
     pub(crate) peer: Option<Peer>,
     /// Configures each new peer.
     pub(crate) prepare: fn(&mut Peer),
-    pub(crate) options: PeerOptions,
+    pub(crate) origin: DataOrigin,
     pub(crate) params: PeerSettings,
     pub(crate) disk: Disk,
     /// The transactions that the state machine has applied.
@@ -187,7 +187,7 @@ impl World {
             .cloned()
             .collect();
         server.role = Role::Looking;
-        let mut peer = Peer::with_options(boot, &server.options, self.now);
+        let mut peer = Peer::new(boot, self.now);
         peer.set_first_write(server.state.first().map(|it| it.zxid));
         (server.prepare)(server.peer.insert(peer));
         self.effects(sid);
@@ -537,14 +537,6 @@ impl World {
             };
             match peer.poll_output() {
                 None => return,
-                Some(Effect::ProvenanceChanged { provenance, .. }) => {
-                    server.options.provenance = Some(*provenance)
-                }
-                Some(
-                    Effect::LearnerJoined { .. }
-                    | Effect::RenewalRequested { .. }
-                    | Effect::Renewed { .. },
-                ) => {}
                 Some(effect) => self.effect(sid, effect),
             }
         }
@@ -659,6 +651,12 @@ impl World {
             Effect::Config(text) => server.configs.push(text),
             Effect::Stopped => server.stopped = true,
             Effect::Fatal(why) => server.fatal = Some(why),
+            Effect::ProvenanceChanged { provenance, .. } => {
+                self.servers.get_mut(&sid).unwrap().origin.provenance = Some(*provenance)
+            }
+            Effect::LearnerJoined { .. }
+            | Effect::RenewalRequested { .. }
+            | Effect::Renewed { .. } => {}
         }
     }
 
@@ -717,7 +715,7 @@ impl Server {
         Server {
             peer: None,
             prepare: |_| {},
-            options: PeerOptions::default(),
+            origin: DataOrigin::default(),
             params,
             disk,
             state: Vec::new(),
@@ -768,6 +766,7 @@ impl Server {
             log,
             recent: disk.log.clone(),
             may_have_lost_data: disk.lost,
+            origin: self.origin.clone(),
         }
     }
 

@@ -350,5 +350,6 @@ fn boot_state(host: usize, disk: &Disk) -> RecoveredPeerState {
         log: Vec::new(),
         recent: recent.collect(),
         may_have_lost_data: false,
+        origin: Default::default(),
     }
 }

@@ -8,8 +8,8 @@ use zooid_proto::zxid::make;
 use zooid_proto::{Jute, OpCode, Writer};
 use zooid_zab::java::JavaRelease;
 use zooid_zab::{
-    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerOptions, PeerSettings,
-    Proposal, Role, Sid,
+    ConnId, DiskOp, DiskOpId, Effect, Input, LearnerRequest, Peer, PeerSettings, Proposal, Role,
+    Sid,
 };
 
 use super::checks::{Coverage, Invariant};
@@ -155,12 +155,11 @@ impl Server {
     fn start(&self, now: u64, scenario: &Scenario) -> Process {
         let params = PeerSettings {
             force_snapshot: scenario.sends_snapshots,
+            fast_failover: self.implementation == Implementation::Zooid,
             ..PeerSettings::of(self.sid)
         };
-        let mut options = PeerOptions::default();
-        options.fast_failover = self.implementation == Implementation::Zooid;
         let recovered = self.storage.recover(params, scenario.membership());
-        let mut peer = Peer::with_options(recovered, &options, now);
+        let mut peer = Peer::new(recovered, now);
         if self.implementation == Implementation::Java {
             peer.imitate(JavaRelease::V3_9);
         }

@@ -39,6 +39,7 @@ impl Storage {
             log: Vec::from_iter(runs.map(|run| (run[0].zxid, run[run.len() - 1].zxid))),
             recent: self.log.clone(),
             may_have_lost_data: false,
+            origin: Default::default(),
         }
     }
 }

@@ -13,7 +13,7 @@ use zooid_proto::zxid::counter;
 use zooid_store::layout::DirLocks;
 use zooid_tree::{Tree, TreeOptions};
 use zooid_zab::{
-    ConnId, DataState, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerOptions, PeerSettings,
+    ConnId, DataState, DiskOp, Effect, Input, LogSyncPolicy, Peer, PeerSettings,
     RecoveredPeerState, Role,
 };
 
@@ -163,18 +163,12 @@ impl Server {
 }
 
 /// Creates a peer that imitates the implementation which the plan assigns to server `s`.
-fn new_peer(
-    plan: &Plan,
-    s: usize,
-    boot: RecoveredPeerState,
-    options: &PeerOptions,
-    now: ClockReading,
-) -> Peer {
+fn new_peer(plan: &Plan, s: usize, boot: RecoveredPeerState, now: ClockReading) -> Peer {
     #[cfg_attr(
         not(feature = "mutations"),
         allow(unused_mut, reason = "nothing changes it")
     )]
-    let mut peer = Peer::with_options(boot, options, now.mono_ms as u64);
+    let mut peer = Peer::new(boot, now.mono_ms as u64);
     #[cfg(feature = "mutations")]
     {
         match plan.kind(s) {
@@ -313,7 +307,7 @@ impl Simulation {
             .disk
             .volume
             .unused_restore_epoch(found.zxid, found.current);
-        let boot = RecoveredPeerState {
+        let mut boot = RecoveredPeerState {
             params: self.params(s, choice),
             config: config.clone(),
             next_config: self.servers[s].disk.next_config.clone(),
@@ -323,6 +317,7 @@ impl Simulation {
             log: opened.tail.runs,
             recent: opened.tail.recent.into(),
             may_have_lost_data: opened.has_lost_data || opened.last_zxid < 0,
+            origin: Default::default(),
         };
         self.log_event(|| {
             format!(
@@ -335,20 +330,19 @@ impl Simulation {
         });
         self.configurations.starts(s);
         let fast_failover = self.profile.has_fast_failover(&self.plan, s);
-        let mut options = PeerOptions::default();
-        options.announces_extensions = match &self.script {
+        boot.params.announces_extensions = match &self.script {
             Some(script) => script.announces_extensions[s],
             None => !self.plan.kind(s).is_java(),
         };
-        options.fast_failover = fast_failover;
-        options.is_unused_restore = restore_epoch.is_some();
+        boot.params.fast_failover = fast_failover;
+        boot.origin.is_unused_restore = restore_epoch.is_some();
         let stored = self.servers[s].disk.volume.memberships.last_key_value();
         if let Some((_, Some(stored))) = stored.filter(|_| self.profile.has_read_only_config) {
-            options.stored_membership = Some(stored.to_string());
+            boot.origin.stored_membership = Some(stored.to_string());
         }
-        options.awaits_all_voters = self.servers[s].disk.volume.was_reset;
-        shared.storage.configure(&mut options);
-        let peer = new_peer(&self.plan, s, boot, &options, now);
+        boot.params.awaits_all_voters = self.servers[s].disk.volume.was_reset;
+        shared.storage.configure(&mut boot.params, &mut boot.origin);
+        let peer = new_peer(&self.plan, s, boot, now);
         if fast_failover && self.profile.linearizable_reads {
             shared.enable_linearizable_reads();
         }
