@@ -209,7 +209,7 @@ fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
     Ok(subject)
 }
 
-/// A script only gets a warning, because 0.1.1 blocked any network.
+/// A script only gets a warning, because documented scripts block any network.
 fn confirm_block(subject: &Subject, why: &str, args: &SetArgs) -> anyhow::Result<()> {
     let typed = &args.subject.text;
     ensure!(

@@ -31,17 +31,11 @@ pub(crate) struct ReloadArgs {
     /// Replace an invalid policy with the last valid one, or else with what a member has saved.
     #[arg(long, conflicts_with_all = ["set", "unset", "dry_run"])]
     reset_policy: bool,
-    /// Let waiting members of release 0.1.2 admit clients. This can bring back removed users.
-    #[arg(long, conflicts_with_all = ["set", "unset", "dry_run", "reset_policy"])]
-    accept_policy: bool,
     #[command(flatten)]
     options: ReloadOptions,
 }
 
 pub(crate) fn run(args: ReloadArgs) -> anyhow::Result<()> {
-    if args.accept_policy {
-        return args.options.accept_policy();
-    }
     let mut edits = Edits::default();
     let set = args.set.into_iter().map(|(key, value)| (key, Some(value)));
     for (key, value) in set.chain(args.unset.into_iter().map(|key| (key, None))) {

@@ -23,7 +23,7 @@ pub(crate) struct ReloadOptions {
     /// Proceed even if connected clients are locked out, or a default lifts an access rule.
     #[arg(long)]
     pub(crate) force: bool,
-    /// Skip members that run Apache ZooKeeper or an older release, or that are down and would miss the change.
+    /// Skip members that run Apache ZooKeeper, or that are down and would miss the change.
     #[arg(long, conflicts_with = "local")]
     partial: bool,
     /// Change only the member on this host. This needs no quorum.
@@ -38,31 +38,6 @@ pub(crate) struct ReloadOptions {
 }
 
 impl ReloadOptions {
-    /// Has the members that wait for a confirmation apply the policy.
-    pub(crate) fn accept_policy(&self) -> anyhow::Result<()> {
-        let scope = if self.local {
-            Scope::Local
-        } else {
-            Scope::Available
-        };
-        self.admin.run(async |admin| {
-            let reload = Reload::plan(admin, Edits::default(), scope).await?;
-            let accepted = reload.accept_policy(admin).await?;
-            for (member, why) in reload.skipped.iter().filter(|it| !accepted.contains(&it.0)) {
-                print_error(&escape(&format!("Skipped {member}: {why}")));
-            }
-            let count = accepted.len();
-            Ok(match count {
-                _ if self.json => print_json(&json!({"applied": count > 0, "members": count})),
-                0 => print("No reachable member waits for a confirmation.\n"),
-                _ => print(&format!(
-                    "Accepted the policy on {}. Check `zooid user list` and `zooid status`.\n",
-                    counted(count, "member")
-                )),
-            }?)
-        })
-    }
-
     /// Plans, prints and applies a reload. `outcome` starts the last line, or refuses the plan.
     pub(crate) fn run(
         &self,
@@ -103,8 +78,8 @@ impl ReloadOptions {
             );
             if mode != Mode::DryRun && !reload.commit(admin, mode == Mode::ResetPolicy).await? && reload.changes_policy() {
                 print_error(
-                    "There is no quorum, or a member runs another release, so only these members' files have the change. Repeat it \
-                     on any skipped member, and again once all members run this release, so that new hosts get it too.",
+                    "There is no quorum, or a member runs Apache ZooKeeper, so only these members' files have the change. Repeat it \
+                     on any skipped member, and again once all members run Zooid, so that new hosts get it too.",
                 );
             }
             if self.json {
@@ -158,12 +133,7 @@ fn sections(reload: &Reload, shows_settings: bool) -> [Section; 6] {
         .map(|(member, why)| format!("{member}: {why}"));
     let warnings = merged(reload, |plan| plan.warnings.clone());
     let settings = merged(reload, |plan| {
-        let all = plan
-            .policy
-            .as_ref()
-            .filter(|_| shows_settings)
-            .into_iter()
-            .flat_map(|it| &it.sources);
+        let all = plan.policy.sources.iter().filter(|_| shows_settings);
         all.map(|(key, (value, source))| format!("{key}={value} ({source})"))
             .collect()
     });

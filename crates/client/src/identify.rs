@@ -51,6 +51,5 @@ async fn supports_administrators(
     {}
     let text = String::from_utf8_lossy(&response);
     let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
-    Ok(field("Zooid version: ").is_some_and(|it| it != "0.1.0")
-        && field("Mode: ").is_some_and(|it| it != "read-only"))
+    Ok(field("Zooid version: ").is_some() && field("Mode: ").is_some_and(|it| it != "read-only"))
 }

@@ -223,12 +223,6 @@ fn check_policy(report: &AccessReport, has_rules: bool, add: &mut impl FnMut(Lev
             ),
             "correct its zoo.cfg and run `zooid reload`, or run `zooid reload --unset KEY -c zoo.cfg`",
         );
-    } else if report.is_closed {
-        add(
-            Level::Risk,
-            "admits only administrators, because release 0.1.2 waits for the others to report the same access rules",
-            "upgrade it, or run `zooid reload --accept-policy -c zoo.cfg` on its host",
-        );
     } else if has_rules && report.fingerprint == 0 {
         add(
             Level::Risk,

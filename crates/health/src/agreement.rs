@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use zooid_proto::members::{Membership, Role};
+use zooid_proto::releases::{OUTDATED_RELEASES, UPGRADE_ADVICE};
 
 use crate::ensemble::{MemberSample, member_name};
 use crate::finding::{Finding, Level};
@@ -161,4 +162,21 @@ pub(crate) fn differences<'a>(
         .iter()
         .map(|(value, names)| format!("{value} on {}", join(names)));
     (holders.len() > 1).then(|| Vec::from_iter(parts).join("; "))
+}
+
+/// Reports the members that run a release beside which this one is not supported.
+pub(crate) fn outdated_members(survey: &Survey) -> Vec<Finding> {
+    let outdated = survey.serving().filter_map(|(member, report)| {
+        let version = report
+            .kind
+            .zooid_version()
+            .filter(|it| OUTDATED_RELEASES.contains(it))?;
+        Some(Finding::new(
+            Level::Risk,
+            member.name(),
+            format!("runs Zooid {version}, which this release does not support"),
+            UPGRADE_ADVICE,
+        ))
+    });
+    outdated.collect()
 }

@@ -8,7 +8,6 @@ use zooid_proto::zxid::counter;
 use crate::agreement::{differences, join};
 use crate::finding::{Finding, Level};
 use crate::metrics::format_age;
-use crate::self_report::BackupReport;
 use crate::survey::Survey;
 
 /// The alert `ZooKeeperBackupIsOld` has the same threshold.
@@ -52,9 +51,6 @@ pub struct BackupStatus {
     misconfigured: Vec<String>,
     #[serde(skip)]
     key_differences: Option<String>,
-    /// The members that run release 0.1.1, if the backup can be encrypted.
-    #[serde(skip)]
-    unknown_keys: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -70,33 +66,6 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
     let reported = survey.reports();
     let mut reports =
         Vec::from_iter(reported.filter_map(|(one, own)| Some((one.name(), own.backup.clone()?))));
-    // Release 0.1.1 has only metrics, and reports its uptime as the age of an unknown point. That age counts only
-    // if no member reads the archive.
-    let mut released = Vec::from_iter(survey.serving().filter_map(|(member, metrics)| {
-        let report = BackupReport {
-            writes: metrics.metric("backup_writes") == Some(1),
-            age_seconds: metrics.metric("backup_restorable_age_seconds")?,
-            ..BackupReport::default()
-        };
-        Some((member.name(), report))
-    }));
-    released.retain(|(name, _)| reports.iter().all(|(other, _)| other != name));
-    let unknown_keys = if reports.is_empty() {
-        // No member says whether the backup is encrypted.
-        let writers = survey.serving().filter(|(_, it)| {
-            it.metric("backup_writes") == Some(1)
-                && matches!(it.kind.zooid_version(), Some("0.1.0" | "0.1.1"))
-        });
-        writers.map(|(member, _)| member.name()).collect()
-    } else if reports.iter().any(|(_, it)| it.key_fingerprint > Some(0)) {
-        released.iter().map(|(name, _)| name.clone()).collect()
-    } else {
-        Vec::new()
-    };
-    if reports.is_empty() {
-        reports.append(&mut released);
-    }
-    let released_writer = released.iter().find(|(_, it)| it.writes);
     reports.sort_by_key(|(_, it)| (it.age_seconds, !it.writes));
     let (_, newest) = reports.first()?;
     let writer = (reports.iter()).find(|(_, it)| {
@@ -119,7 +88,7 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
     Some(BackupStatus {
         health: BackupHealth {
             restorable_age_seconds: newest.age_seconds,
-            writer: writer.or(released_writer).map(|(name, _)| name.clone()),
+            writer: writer.map(|(name, _)| name.clone()),
         },
         state: match reports.iter().any(|(_, it)| it.unknown_seconds.is_none()) {
             false => BackupState::Unknown,
@@ -140,26 +109,14 @@ pub fn backup_health(survey: &Survey) -> Option<BackupStatus> {
         has_unqueried_member: !survey.unknown.is_empty()
             || survey.members.iter().any(|it| it.query_failure().is_some()),
         misconfigured: misconfigured.map(|(name, _)| name.clone()).collect(),
-        unknown_keys,
         key_differences: differences(keys),
-        is_overdue: match released_writer {
-            // The location may be a directory on that member's host.
-            Some((_, it)) => it.age_seconds > MAX_AGE_SECONDS,
-            None => {
-                (reports.iter())
-                    .any(|(_, it)| it.is_unreadable || it.unknown_seconds > Some(MAX_AGE_SECONDS))
-                    || reports.iter().all(|(_, it)| !it.may_write)
-            }
-        },
+        is_overdue: (reports.iter())
+            .any(|(_, it)| it.is_unreadable || it.unknown_seconds > Some(MAX_AGE_SECONDS))
+            || reports.iter().all(|(_, it)| !it.may_write),
     })
 }
 
 impl BackupStatus {
-    fn writer_with_unknown_keys(&self) -> Option<&String> {
-        let writer = self.health.writer.as_ref();
-        writer.filter(|name| self.unknown_keys.contains(name))
-    }
-
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let level = |is_risk| if is_risk { Level::Risk } else { Level::Note };
         let age = self.health.restorable_age_seconds;
@@ -226,30 +183,11 @@ impl BackupStatus {
                 "give all members the same backup.keyFile; until then, a restore can need any of these keys",
             )
         });
-        let unknown_keys = self.unknown_keys.iter().map(|name| {
-            Finding::new(
-                Level::Note,
-                name,
-                "runs a release that cannot change backup keys safely",
-                "upgrade all members before you change the key, and keep previous keys until their backups expire",
-            )
-        });
-        // Not a warning, which would stall every upgrade of an ensemble with an encrypted backup.
-        let unknown_writer = self.writer_with_unknown_keys().map(|_| {
-            Finding::new(
-                Level::Note,
-                "backup",
-                "the writer's keys are unknown; if the key was changed, a restore can need every key that was used",
-                "`zooid backup verify --backup LOCATION --key-file FILE` shows how far a key restores",
-            )
-        });
         problem
             .into_iter()
             .chain(gap)
             .chain(other_writer)
             .chain(keys)
-            .chain(unknown_writer)
-            .chain(unknown_keys)
             .collect()
     }
 }
@@ -260,9 +198,6 @@ impl fmt::Display for BackupStatus {
             BackupState::Restorable if self.is_unreachable => {
                 let age = format_age(self.health.restorable_age_seconds);
                 write!(f, "Last backup: {age} ago; the location is unreachable")
-            }
-            BackupState::Restorable if self.writer_with_unknown_keys().is_some() => {
-                write!(f, "{} with unknown keys", self.health)
             }
             BackupState::Restorable
                 if self.health.writer.is_none() && self.has_unqueried_member =>
@@ -305,77 +240,28 @@ mod tests {
 
     #[test]
     fn the_most_recent_report_counts() {
-        let mut sample = ensemble();
-        assert_eq!(backup_health(&sample).map(|it| it.health), None);
-        set_metric(&mut sample, 1, "backup_restorable_age_seconds", "9000.5");
-        set_metric(&mut sample, 1, "backup_writes", "0.0");
-        let old = backup_health(&sample).map(|it| it.health).unwrap();
-        assert_eq!(
-            old.to_string(),
-            "Last backup: 2 h ago, no member is writing it"
-        );
-        let findings = |sample: &Survey| backup_health(&sample).unwrap().findings();
-        assert!(findings(&sample)[0].text.contains("2 h"));
-        set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3.2");
-        set_metric(&mut sample, 2, "backup_writes", "1.0");
-        let backup = backup_health(&sample).map(|it| it.health).unwrap();
-        assert_eq!(
-            backup.to_string(),
-            "Last backup: 3 s ago, written by server.2 (host2:2181)"
-        );
-        assert!(findings(&sample).is_empty());
-
-        // A member that reads the archive finds nothing, so the 3 s are the writer's uptime.
-        let mut survey = sample;
-        let backup = Some(BackupReport {
-            age_seconds: 1_800_000_000,
-            unknown_seconds: Some(3),
-            key_fingerprint: Some(7),
-            ..BackupReport::default()
-        });
-        let reader = &mut crate::survey::observations_mut(&mut survey)[2];
-        reader.own.get_or_insert_default().backup = backup;
-        assert_eq!(backup_health(&survey).unwrap().state, BackupState::Unknown);
-        assert_eq!(backup_health(&survey).unwrap().unknown_keys.len(), 2);
-    }
-
-    #[test]
-    fn the_keys_are_unknown_before_the_first_member_is_upgraded() {
-        for (version, is_unknown) in [("0.1.1", true), ("0.1.2", false)] {
-            let mut sample = ensemble();
-            set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3");
-            set_metric(&mut sample, 2, "backup_writes", "1");
-            change(&mut sample, 2, |it| {
-                it.kind = ServerImplementation::Zooid(version.to_owned())
-            });
-            let status = backup_health(&sample).unwrap();
-            assert_eq!(status.writer_with_unknown_keys().is_some(), is_unknown);
-        }
-    }
-
-    #[test]
-    fn the_keys_of_a_released_writer_are_shown_as_unknown() {
-        for (is_released_writer, fingerprint, is_unknown) in
-            [(true, 7, true), (true, 0, false), (false, 7, false)]
-        {
-            let mut sample = ensemble();
-            let writes = if is_released_writer { "1" } else { "0" };
-            set_metric(&mut sample, 2, "backup_restorable_age_seconds", "3");
-            set_metric(&mut sample, 2, "backup_writes", writes);
-            let mut survey = sample;
-            let upgraded = &mut crate::survey::observations_mut(&mut survey)[2];
-            upgraded.own.get_or_insert_default().backup = Some(BackupReport {
-                writes: !is_released_writer,
-                key_fingerprint: Some(fingerprint),
+        let mut survey = ensemble();
+        assert!(backup_health(&survey).is_none());
+        let mut report = |at: usize, age_seconds, writes| {
+            survey.members[at].own.get_or_insert_default().backup = Some(BackupReport {
+                age_seconds,
+                writes,
+                may_write: true,
                 ..BackupReport::default()
             });
-            let status = backup_health(&survey).unwrap();
-            assert_eq!(
-                status.to_string().ends_with("with unknown keys"),
-                is_unknown
-            );
-            let mut findings = status.findings().into_iter();
-            assert_eq!(findings.any(|it| it.text.contains("every key")), is_unknown);
-        }
+            backup_health(&survey).unwrap()
+        };
+        let old = report(0, 9000, false);
+        assert_eq!(
+            old.health.to_string(),
+            "Last backup: 2 h ago, no member is writing it"
+        );
+        assert!(old.findings()[0].text.contains("2 h"));
+        let new = report(1, 3, true);
+        assert_eq!(
+            new.health.to_string(),
+            "Last backup: 3 s ago, written by server.2 (host2:2181)"
+        );
+        assert!(new.findings().is_empty());
     }
 }

@@ -18,7 +18,7 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Returns the leader under which a member serves. Apache ZooKeeper and older releases do not report it.
+    /// Returns the leader under which a member serves. Apache ZooKeeper does not report it.
     pub fn of(report: &ServerReport) -> Option<Leadership> {
         // Both values must come from one response, or an election could lie between them.
         let metrics = &report.health_metrics;

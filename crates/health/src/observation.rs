@@ -25,7 +25,7 @@ pub struct Observation {
     pub reported_id: Option<i64>,
     /// The last zxid. Apache ZooKeeper reports it only while it serves.
     pub zxid: Option<i64>,
-    /// The state of its data. Apache ZooKeeper and older releases report none.
+    /// The state of its data. Apache ZooKeeper reports none.
     pub data: Option<MemberData>,
     /// The state of the other members' data as this one sees it, by server ID.
     pub peer_states: BTreeMap<i64, MemberDataState>,
@@ -162,7 +162,7 @@ fn parse_peer_states(metrics: &Metrics) -> BTreeMap<i64, MemberDataState> {
     states.collect()
 }
 
-/// Returns what a member reports about its own data, or `None` for Apache ZooKeeper and older releases.
+/// Returns what a member reports about its own data, or `None` for Apache ZooKeeper.
 pub(crate) fn parse_data(metrics: &Metrics) -> Option<MemberData> {
     let count = |name: &str| metrics.number(name).map_or(0, i64::unsigned_abs);
     let mut data = MemberData::default();

@@ -58,7 +58,7 @@ impl fmt::Display for LeaderPriorities {
             ),
             (false, false) => write!(
                 f,
-                " A leader with Zooid 0.1.3 or later hands over once server.{best} has been healthy for 30 s, at most every 10 min."
+                " A Zooid leader hands over once server.{best} has been healthy for 30 s, at most every 10 min."
             ),
         }
     }

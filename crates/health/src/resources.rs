@@ -7,13 +7,9 @@ use crate::survey::Survey;
 /// A backlog of this size indicates a slow disk, a slow follower or too few CPUs.
 const MAX_OUTSTANDING_REQUESTS: i64 = 1000;
 const MAX_DESCRIPTOR_PERCENT: i64 = 85;
-/// Only for release 0.1.0, which reports no disk level.
-const LEGACY_MIN_FREE_BYTES: i64 = 1_000_000_000;
 /// Fewer inodes are named as the cause of a low disk.
 const FEW_INODES: i64 = 64;
 const MAX_CLIENT_LIMIT_PERCENT: i64 = 80;
-/// Only for releases up to 0.1.3, which do not report whether a renewal is overdue.
-const LEGACY_MIN_CERTIFICATE_DAYS: i64 = 14;
 
 /// What is wrong with a server, and the remedy.
 pub(crate) type Problem = (String, &'static str);
@@ -101,7 +97,7 @@ pub(crate) fn per_directory(
     })
 }
 
-/// Whether a capacity gauge is above 0. Apache ZooKeeper and earlier releases have none.
+/// Whether a capacity gauge is above 0. Apache ZooKeeper has none.
 pub(crate) fn is_set(report: &ServerReport, gauge: &str, resource: &str) -> bool {
     report.metric(&format!("{gauge}{{resource=\"{resource}\"}}")) > Some(0)
 }
@@ -115,10 +111,7 @@ pub(crate) fn disk_space(report: &ServerReport) -> Vec<Problem> {
     });
     let directories = || per_directory(report, "disk_free_bytes");
     let least = directories().map(|(_, free)| free).min();
-    let is_low = match report.metric("capacity_level{resource=\"disk\"}") {
-        Some(level) => level > 0,
-        None => least < Some(LEGACY_MIN_FREE_BYTES),
-    };
+    let is_low = report.metric("capacity_level{resource=\"disk\"}") > Some(0);
     // Two directories on one volume are measured at different moments.
     let bytes = directories().filter(|(_, free)| Some(free.saturating_sub(1_000_000)) <= least);
     let inodes = per_directory(report, "disk_free_inodes").filter(|(_, free)| *free < FEW_INODES);
@@ -244,9 +237,8 @@ pub(crate) fn certificate_days(report: &ServerReport) -> impl Iterator<Item = (&
 }
 
 pub(crate) fn certificates(report: &ServerReport) -> Vec<Problem> {
-    let overdue = certificate_days(report).filter(|(peers, days)| {
-        let decided = report.metric(&format!("certificate_renewal_overdue{{key=\"{peers}\"}}"));
-        decided.map_or(*days < LEGACY_MIN_CERTIFICATE_DAYS, |it| it == 1)
+    let overdue = certificate_days(report).filter(|(peers, _)| {
+        report.metric(&format!("certificate_renewal_overdue{{key=\"{peers}\"}}")) == Some(1)
     });
     let problems = overdue.map(|(peers, days)| {
         let text = match days {

@@ -14,7 +14,7 @@ const LINE_PREFIX: &str = "Report: ";
 /// DER certificates, the leaf first.
 type Chain = Vec<Vec<u8>>;
 
-/// One line of `srvr zooid`. Apache ZooKeeper and older releases have none.
+/// One line of `srvr zooid`. Apache ZooKeeper has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -46,19 +46,19 @@ pub struct SelfReport {
     /// For an administrator: why the server rejects some of [`ReportRequest::chains`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub distrusted: BTreeMap<i64, String>,
-    /// `None` from a release that ignores the policy.
+    /// Its access rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessReport>,
-    /// `None` without a backup location, and from release 0.1.1.
+    /// `None` without a backup location.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupReport>,
     /// `db.autocreate` or a reset keeps it from founding an ensemble, at least while a voter is absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_uninitialised: bool,
-    /// Why it does not serve. It is `None` from releases before 0.1.3.
+    /// Why it does not serve.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// `None` from a standalone server, and from releases before 0.1.4.
+    /// `None` from a standalone server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) quorum: Option<QuorumReport>,
     /// Its recent elections, alarms and other events.
@@ -108,9 +108,9 @@ pub struct AccessReport {
     pub java_users: Vec<String>,
     /// For an administrator: the subjects that `zooid limit` blocks.
     pub blocked: Vec<String>,
-    /// `None` from release 0.1.2, which has neither subtree ACLs nor secret session passwords.
+    /// Its subtree ACLs and secret session passwords.
     pub isolation: Option<IsolationReport>,
-    /// `None` from releases before 0.2, which cannot reconnect a session with its public password.
+    /// `None` from the previous release, which cannot reconnect a session with its public password.
     pub passwords: Option<PasswordReport>,
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn obstacle(
                     voters(own).contains(id) && !zooid_zab::is_quorum(own, &remaining);
                 is_stranded.then_some(DISAGREEMENT)
             }
-            // Apache ZooKeeper and older releases may reveal only the number of their voters.
+            // Apache ZooKeeper may reveal only the number of their voters.
             None => {
                 let count = survey
                     .member(*id)?

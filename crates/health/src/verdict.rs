@@ -125,6 +125,7 @@ impl Survey {
         }
         findings.extend(backup_health(self).iter().flat_map(|it| it.findings()));
         findings.extend(whitelist::missing_metrics(self));
+        findings.extend(agreement::outdated_members(self));
         findings.extend(crate::limits::findings(self));
         if findings.iter().all(|one| !one.level.is_warning()) {
             findings.extend(indispensable_voter(self, &quorum, &members));
@@ -648,6 +649,28 @@ mod tests {
 
     fn presence(verdict: &Verdict) -> Vec<Presence> {
         verdict.members.iter().map(|one| one.presence).collect()
+    }
+
+    #[test]
+    fn a_member_of_an_outdated_release_is_reported() {
+        for (version, state) in [
+            ("0.1.3", HealthState::Degraded),
+            ("0.1.4", HealthState::Healthy),
+        ] {
+            let mut sample = ensemble();
+            change(&mut sample, 2, |it| {
+                it.kind = crate::ServerImplementation::Zooid(version.to_owned())
+            });
+            let verdict = sample.evaluate();
+            let is_reported = verdict
+                .findings
+                .iter()
+                .any(|it| it.text.contains("does not support"));
+            assert_eq!(
+                (verdict.state, is_reported),
+                (state, state == HealthState::Degraded)
+            );
+        }
     }
 
     #[test]

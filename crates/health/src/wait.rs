@@ -50,11 +50,9 @@ pub enum WaitReason {
     },
     /// It cannot join until a disk operation completes.
     Disk,
-    /// It is in contact with too few voters. Release 0.1.3 reports `refused` if they accept connections.
-    #[serde(alias = "refused")]
+    /// It is in contact with too few voters.
     Unreachable {
         /// Whether it has anything to recover from.
-        #[serde(default = "is_presumed_to_have_data")]
         has_data: bool,
     },
     /// It reaches the election port of the leader, but not its quorum port.
@@ -69,10 +67,6 @@ pub enum WaitReason {
     /// A reason of a later release.
     #[serde(other)]
     Unknown,
-}
-
-fn is_presumed_to_have_data() -> bool {
-    true
 }
 
 /// A member's reason for waiting, with the peers that it concerns.
@@ -403,13 +397,6 @@ mod tests {
             wait.text(),
             "has no quorum, because it cannot reach server.2 (Connection refused) and server.3"
         );
-    }
-
-    #[test]
-    fn a_refusal_that_release_0_1_3_reports_leads_to_the_peers_and_to_recovery() {
-        let wait = r#"{"reason": {"name": "refused"}, "peers": {"2": ""}}"#;
-        let advice = serde_json::from_str::<Wait>(wait).unwrap().advice(false);
-        assert!(advice.starts_with("start server.2") && advice.contains("zooid recover"));
     }
 
     #[test]

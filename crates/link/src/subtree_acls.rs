@@ -163,7 +163,7 @@ impl Source {
             match timeout(READ_TIMEOUT, self.nodes.virtual_node_at(member, RULE_LIST)).await {
                 Ok(Ok(Some(Some(data)))) => return decode(&data),
                 Ok(Ok(Some(None))) => {
-                    failure = ReadFailure::new("Zooid reports them only from 0.1.4");
+                    failure = ReadFailure::new("its members do not report them");
                 }
                 Ok(Err(error)) => {
                     failure = ReadFailure::new(format!("cannot read {RULE_LIST}: {error:#}"));
@@ -183,7 +183,7 @@ async fn read_target(target: &Client) -> Result<TargetRules, ReadFailure> {
         Err(error) if !error.is_no_node() => return Err(client_failure(error)),
         _ => {
             return Err(ReadFailure::new(
-                "it does not report them. Apache ZooKeeper cannot enforce any, and Zooid reports them from 0.1.4, without a chroot",
+                "it does not report them. Apache ZooKeeper cannot enforce any, and Zooid reports them only without a chroot",
             ));
         }
     };

@@ -1,6 +1,6 @@
 //! Reloads the configuration of an ensemble: on all members, or on none.
 //!
-//! Users and ensemble-wide settings change in one transaction. Without a quorum of this release, and for
+//! Users and ensemble-wide settings change in one transaction. Without a quorum of Zooid members, and for
 //! the other settings, each member changes its own files.
 //!
 //! - The *policy* holds the users and settings that are replicated with the data. A *reset* replaces an invalid one.
@@ -8,10 +8,8 @@
 //! - `--unset` removes a value that a command has set, so that the line applies again. If only a line sets the key, it overrides
 //!   that line with the key's default instead. In `Edits::settings`, an `--unset` is the value `None`.
 //! - An *override* is a value that one member saves and does not replicate. It precedes the policy, which precedes the lines.
-//! - A *plan* is a member's description of what the reload would do there. `policy_plan` returns its part about the policy, or
-//!   `None` from a release that ignores the policy. Its `saved_version` is the policy version that the member's files include.
-//! - Of the earlier *releases*, 0.1.1 ignores the policy. A member of 0.1.2 is *unconfirmed* while it waits for another member to
-//!   confirm the policy.
+//! - A *plan* is a member's description of what the reload would do there. Its `saved_version` is the policy version that the
+//!   member's files include.
 //! - An *exclusive* reload is refused if it would also apply other changed lines.
 //! - `--partial` is `Scope::Available`, and `--local` is `Scope::Local`.
 
@@ -22,7 +20,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use zooid_config::{SECRET_PASSWORDS_KEY, is_replicated, is_stricter};
 use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
 pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit};
-use zooid_runtime::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers, PolicyPlan};
+use zooid_runtime::{CommitPolicy, FinishReload, ListUsers, PolicyPlan};
 
 use crate::administrator::{Administrator, CallError, Member};
 use crate::policy_views::PolicyViews;
@@ -46,9 +44,7 @@ pub struct Reload {
     unset: Vec<String>,
     scope: Scope,
     /// Whether a member runs a server that cannot reload.
-    has_older: bool,
-    /// The members that run release 0.1.2, and wait for the others to confirm their access rules.
-    unconfirmed: Vec<Member>,
+    has_unsupported: bool,
     /// The effect on each member, by ascending server ID.
     pub plans: Vec<(Member, Plan)>,
     /// The members that [`Scope::Available`] leaves out, each with the reason.
@@ -64,7 +60,7 @@ struct PlanReplies {
     /// The servers that have refused the reload, but are no longer members.
     removed: Vec<(Member, String)>,
     /// Whether a member runs a server that cannot reload.
-    has_older: bool,
+    has_unsupported: bool,
 }
 
 impl PlanReplies {
@@ -84,7 +80,7 @@ impl PlanReplies {
         } else {
             admin.call_all(&request).await?
         };
-        let has_older = replies
+        let has_unsupported = replies
             .iter()
             .any(|(_, reply)| matches!(reply, Err(CallError::Unsupported)));
         let (mut plans, mut skipped, mut refused) = (Vec::new(), Vec::new(), Vec::new());
@@ -117,7 +113,7 @@ impl PlanReplies {
             plans,
             skipped,
             removed,
-            has_older,
+            has_unsupported,
         })
     }
 }
@@ -146,10 +142,10 @@ impl Reload {
         scope: Scope,
     ) -> anyhow::Result<Reload> {
         let PlanReplies {
-            mut plans,
+            plans,
             mut skipped,
             removed,
-            has_older,
+            has_unsupported,
         } = PlanReplies::collect(admin, &edits, scope).await?;
         // The list of addresses can miss a member, or name a removed one. The membership therefore decides who is skipped:
         // - no request has failed: the members without a plan were never asked, and are skipped;
@@ -161,22 +157,11 @@ impl Reload {
         if covers_ensemble && (skipped.is_empty() || missing.is_empty()) {
             skipped = missing;
         }
-        let waiting = plans.iter().filter(|(_, plan)| is_unconfirmed(plan));
-        let unconfirmed = Vec::from_iter(waiting.map(|(member, _)| member.clone()));
-        let has_confirmed = unconfirmed.len() < plans.len();
-        // `--partial` skips the members of release 0.1.2 that still wait, unless no member would remain.
-        if scope == Scope::Available && has_confirmed {
-            let why = "it waits for the others to confirm its access rules";
-            let waiting = plans.extract_if(.., |(_, plan)| is_unconfirmed(plan));
-            skipped.extend(waiting.map(|(member, _)| (member, why.to_owned())));
-        }
-        assert!(!plans.is_empty(), "a reload keeps at least one member");
         let mut reload = Reload {
             edits,
             unset: Vec::new(),
             scope,
-            has_older,
-            unconfirmed,
+            has_unsupported,
             plans,
             skipped,
         };
@@ -185,7 +170,7 @@ impl Reload {
             reload.require_all()?;
         }
         if reload.enables_secret_passwords() {
-            // Release 0.1.2 rejects a policy with this setting, so every member must answer that it supports it.
+            // Java cannot resume a session with a secret password, so every member must answer that it supports it.
             let views = PolicyViews::collect(admin, None).await?;
             // `is_in_use` is false because this reload is only about to switch the setting on.
             let is_in_use = false;
@@ -206,24 +191,18 @@ impl Reload {
     /// - With `--local` in an ensemble of several members, it ends only this member's override, and the policy's value stays.
     /// - If only the lines set the key, it overrides them with the default.
     ///
-    /// Returns `None` if the edits are right as given, or if a member would not understand the rewritten ones.
+    /// Returns `None` if the edits are right as given.
     fn resolve_unset(&self) -> anyhow::Result<Option<Edits>> {
-        // A member of an earlier release reports no defaults, and would refuse rewritten edits.
-        let reports_defaults =
-            |plan: &Plan| plan.policy.as_ref().is_some_and(|it| it.defaults.is_some());
-        let is_supported = self.plans.iter().all(|(_, plan)| reports_defaults(plan));
         // The overrides of an ensemble's only member move into the policy at once, so `--local` means nothing special there.
         let is_local_in_ensemble = self.scope == Scope::Local && self.plans[0].1.members.len() > 1;
         let (mut edits, mut is_changed) = (self.edits.clone(), false);
         for key in self.keys_to_unset() {
-            if is_supported && is_local_in_ensemble {
+            if is_local_in_ensemble {
                 // One flag covers all keys. It is set inside the loop, so that a reload without an `--unset` stays as given.
                 edits.keeps_policy = true;
                 return Ok(Some(edits));
             }
-            // This runs even if `is_supported` is false, for its error: it refuses an `--unset` that would have no effect.
-            let default = self.default_to_set(key)?;
-            if is_supported && let Some(default) = default {
+            if let Some(default) = self.default_to_set(key)? {
                 edits.unset_to_default(key, &default);
                 is_changed = true;
             }
@@ -235,16 +214,10 @@ impl Reload {
     ///
     /// Fails if only the lines set the key, and a member cannot override its line.
     fn default_to_set(&self, key: &str) -> anyhow::Result<Option<String>> {
-        let plans = Vec::from_iter(
-            self.plans
-                .iter()
-                .filter_map(|(_, plan)| plan.policy.as_ref()),
-        );
+        let plans = Vec::from_iter(self.plans.iter().map(|(_, plan)| &plan.policy));
         let is_only_in_file = |plan: &PolicyPlan| plan.only_in_file.contains(key);
-        let default_of = |plan: &PolicyPlan| plan.defaults.as_ref()?.get(key).cloned();
-        // A member without a policy plan does not report what sets the key, so one such member makes this false.
-        let is_only_in_files =
-            plans.len() == self.plans.len() && plans.iter().all(|it| is_only_in_file(it));
+        let default_of = |plan: &PolicyPlan| plan.defaults.get(key).cloned();
+        let is_only_in_files = plans.iter().all(|it| is_only_in_file(it));
         if !is_only_in_files {
             // The lines apply again, unless this command repeats an `--unset` that has already overridden them with the default.
             // That default must stay. A member on which `is_only_in_file` is false reports a default only in that case.
@@ -305,27 +278,18 @@ impl Reload {
     ///
     /// A member that cannot reload, such as one that runs Java, would never apply the policy.
     pub fn reaches_skipped(&self) -> bool {
-        !self.has_older
+        !self.has_unsupported
             && self.changes_policy()
             && self.submitter().is_some()
             && self.edits.settings.keys().all(|key| is_replicated(key))
     }
 
     /// A member that can submit a change of the policy, or `None` if each member must change its own files instead.
-    ///
-    /// A member of release 0.1.1 ignores the policy, so the first policy is not created while one has a plan. If a policy already
-    /// exists, it must get the change anyway: otherwise that member would return to the policy's old values after its upgrade.
     fn submitter(&self) -> Option<&Member> {
-        let plans =
-            (self.plans.iter()).filter_map(|(member, plan)| Some((member, plan.policy.as_ref()?)));
-        let all_know_policy = plans.clone().count() == self.plans.len();
-        let candidates = plans.filter(|(_, plan)| {
-            let has_policy = plan.saved_version > 0;
-            plan.is_serving && (all_know_policy || has_policy)
-        });
+        let candidates = self.plans.iter().filter(|(_, plan)| plan.policy.is_serving);
         // Any candidate can submit an ordinary change. In a reset, the submitter restores the last valid policy that it has kept, so
         // the one with the highest saved version is chosen.
-        let (member, _) = candidates.max_by_key(|(_, plan)| plan.saved_version)?;
+        let (member, _) = candidates.max_by_key(|(_, plan)| plan.policy.saved_version)?;
         Some(member)
     }
 
@@ -338,7 +302,7 @@ impl Reload {
             let plans = self
                 .plans
                 .iter()
-                .filter_map(|(_, plan)| plan.policy.as_ref().cloned())
+                .map(|(_, plan)| plan.policy.clone())
                 .collect();
             let request = CommitPolicy {
                 edits: self.edits.clone(),
@@ -360,18 +324,9 @@ impl Reload {
         // The policy has not changed. Edits can fall back to the members' files, but a reset cannot.
         ensure!(
             !is_reset,
-            "nothing was changed: --reset-policy needs a quorum, and a leader that runs this release"
+            "nothing was changed: --reset-policy needs a quorum, and a leader that runs Zooid"
         );
         self.edit_files(admin).await.map(|()| false)
-    }
-
-    /// Lets the members of release 0.1.2 that wait for a confirmation apply the policy. Returns them.
-    pub async fn accept_policy(&self, admin: &Administrator) -> anyhow::Result<Vec<Member>> {
-        for member in &self.unconfirmed {
-            (admin.call(member, &AcceptPolicy {}).await)
-                .map_err(|error| anyhow!("{member}: {error}"))?;
-        }
-        Ok(self.unconfirmed.clone())
     }
 
     /// Waits until each member has the policy `version`, and has it reload what the policy does not hold.
@@ -382,19 +337,10 @@ impl Reload {
         per_member.user = None;
         let mut failed = Vec::new();
         for (member, plan) in &self.plans {
-            let result = if plan.policy.as_ref().is_some() {
-                let remainder = self
-                    .has_remainder(plan, &per_member)
-                    .then(|| per_member.clone());
-                finish_member(admin, member, version, remainder).await
-            } else {
-                // Its release ignores the policy, so it gets all edits in its files.
-                // The ID identifies the reload for a revert, which never follows here.
-                let random_id = RandomState::new().hash_one(());
-                admin
-                    .call(member, &ApplyReload::new(&self.edits, plan, random_id))
-                    .await
-            };
+            let remainder = self
+                .has_remainder(plan, &per_member)
+                .then(|| per_member.clone());
+            let result = finish_member(admin, member, version, remainder).await;
             // The policy is committed and is not reverted, so the remaining members must still finish.
             if let Err(error) = result {
                 failed.push((member.clone(), error.to_string()));
@@ -571,11 +517,6 @@ pub async fn users(
         described.insert(name.clone(), description);
     }
     Ok((described, failures))
-}
-
-/// Whether the member runs release 0.1.2, and waits for the others to confirm its access rules.
-fn is_unconfirmed(plan: &Plan) -> bool {
-    plan.policy.as_ref().is_some_and(|it| it.is_unconfirmed)
 }
 
 /// Returns the servers that are in a membership but have no plan.

@@ -51,6 +51,7 @@ pub mod provenance;
 pub mod quorum;
 pub mod random;
 pub mod records;
+pub mod releases;
 pub mod reserved;
 pub mod rule_list;
 pub mod secret;

@@ -21,7 +21,7 @@ pub use control::access_check::{
     AccessDecision, AccessReport, AclKind, CheckAccess, CheckedAcl, DeniedClient, ListDenials,
     MemberDenials, NODE_OPERATIONS,
 };
-pub use control::policy::{AcceptPolicy, CommitPolicy, FinishReload, ListUsers};
+pub use control::policy::{CommitPolicy, FinishReload, ListUsers};
 pub use control::policy_update::{PathRules, PolicyUpdate, RuleReplacement, UpdatePolicy};
 pub use control::policy_view::{AclEntry, DenialView, DescribePolicy, PolicyView, SubtreeAclView};
 pub use control::rule_preview::{AffectedClient, PreviewSubtreeAcls, RulePreview};

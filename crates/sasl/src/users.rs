@@ -44,7 +44,7 @@ pub(crate) struct PasswordHashes {
     pub(crate) digest: Option<[u8; 16]>,
 }
 
-/// Follows the name in the line of an old password. Releases before 0.1.3 read that line as the hash for an unused realm.
+/// Follows the name in the line of an old password.
 pub(crate) const OLD: &str = "old:";
 
 /// An invalid line in a users file.

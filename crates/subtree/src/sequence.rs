@@ -88,7 +88,7 @@ impl CounterFailure {
         match &self.cause {
             _ if i32::try_from(self.required).is_err() => format!("the limit is {}", i32::MAX),
             CounterFailureCause::TooFar => {
-                format!("a raise by over {MAX_STEPS} needs a leader that runs Zooid 0.1.4 or later")
+                format!("a raise by over {MAX_STEPS} needs a leader that runs Zooid")
             }
             CounterFailureCause::Rejected(error) => match error.code() {
                 Some(ErrorCode::NoAuth) if needs_administrator(self.current, self.required) => {

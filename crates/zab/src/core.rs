@@ -60,8 +60,6 @@ pub(crate) struct PeerContext {
     pub(crate) elections: Elections,
     pub(crate) repair: RepairState,
     pub(crate) headroom: HeadroomReport,
-    /// For the data report.
-    pub(crate) policy_version: i64,
     /// Whether the state has a subtree ACL that is not on trial.
     pub(crate) enforces_subtree_acls: bool,
     /// Election events that the peer has not handled yet.
@@ -148,7 +146,6 @@ impl PeerContext {
             elections,
             repair: RepairState::default(),
             headroom: HeadroomReport::default(),
-            policy_version: 0,
             enforces_subtree_acls: false,
             events: VecDeque::new(),
             committed,

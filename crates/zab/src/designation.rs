@@ -1,6 +1,6 @@
 //! Encodes DESIGNATE_LEADER, with which a leader names its successor in the zxid field.
 //!
-//! A body of one byte says whether an operator asked for the transfer. Releases before 0.1.3 neither send nor read it.
+//! A body of one byte says whether an operator asked for the transfer.
 
 use zooid_proto::quorum::{QuorumPacket, kind::DESIGNATE_LEADER};
 

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use disk::DiskMonitor;
 use heartbeat::Heartbeat;
 pub(crate) use heartbeat::{
-    Report, Standing, VoterBits, after_announcement, announce, is_announcement, is_heartbeat,
+    HEARTBEAT_BYTES, Report, Standing, VoterBits, after_announcement, announce, is_announcement,
+    is_heartbeat,
 };
 use timing::Timing;
 
@@ -40,7 +41,7 @@ enum Support {
     /// The member has sent nothing yet.
     #[default]
     Unknown,
-    /// Java, an earlier release, or a member without fast failover.
+    /// Java, or a member without fast failover.
     None,
     Heartbeats,
 }

@@ -298,7 +298,6 @@ def test_a_member_that_has_missed_a_local_change_serves_and_is_reported(deploy):
     restart(d, host)
     assert [admits(one.ip, GUEST) for one in d.running()] == [False, False, True]
     eventually(lambda: re.search(r"^Degraded.* user guest is .*set \(\w+\) on server\.3", status(d)), lambda: status(d))
-    assert json.loads(d.zooid("reload", "--accept-policy", "--json").stdout) == {"applied": False, "members": 0}
     d.zooid("user", "remove", "guest")
     wait_for_agreement(d)
     assert admits(host.ip, GUEST) is False

@@ -91,7 +91,7 @@ impl ChangeOptions {
             .flatten()
         {
             Some(is_confirmed) => ensure!(is_confirmed, "nothing was changed"),
-            // Scripts for 0.1.3 run `set` and `remove` without --force, so those only warn.
+            // Documented scripts run `set` and `remove` without --force, so those only warn.
             None => ensure!(
                 locked_out == 0 || !matches!(request, RuleRequest::Apply { .. }),
                 "nothing was changed: {} would lose access. Give each a login or a permission, or add --force",

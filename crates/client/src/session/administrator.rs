@@ -1,6 +1,6 @@
 //! Verifies on each connection that the server has accepted the administrator's secret.
 //!
-//! Apache ZooKeeper and Zooid 0.1.0 ignore the secret, and ACLs then silently suppress watch events. The answer must
+//! Apache ZooKeeper ignores the secret, and ACLs then silently suppress watch events. The answer must
 //! come from the session's own connection, because one address can lead to several servers.
 
 use std::sync::Arc;

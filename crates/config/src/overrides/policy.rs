@@ -2,7 +2,7 @@
 //!
 //! Commands change the policy, and a znode stores it. Its entries override the operator's *lines* in `zoo.cfg` and the password file.
 //! Each member also saves them in its files, with the version that those *include*. A *removal* is an entry without a value.
-//! A *subtree ACL* applies to all nodes below a path, besides their own ACLs. *Hints* are numbers in an entry that only 0.1.2 uses.
+//! A *subtree ACL* applies to all nodes below a path, besides their own ACLs. A stored entry ends with *tags*; unknown ones are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,21 +18,20 @@ use crate::sections::auth::listed;
 
 const FORMAT: i32 = 1;
 
-/// Appends the subtree ACLs to [`FORMAT`]. It is used only while there is one, because release 0.1.2 cannot read it.
+/// Appends the subtree ACLs to [`FORMAT`]. It is used only while there is one.
 const FORMAT_WITH_SUBTREE_ACLS: i32 = 2;
 
-/// Release 0.1.2 rejects a policy that names a later setting. The removal of one is therefore stored under this
-/// prefix, which that release reads as the removal of an unused provider.
+/// The stored name of a removed [`SECRET_PASSWORDS_KEY`] has this prefix.
 const REMOVED_LATER_SETTING: &str = "authProvider.removed-";
 
 /// The key that makes session passwords secret.
 pub const SECRET_PASSWORDS_KEY: &str = "session.secretPasswords";
 
-/// The entry whose only hint is the [`PasswordMode`]. Earlier releases keep it, as the removal of an unused provider.
+/// The entry whose only tag is the [`PasswordMode`]. The previous release keeps it, as the removal of an unused provider.
 const PASSWORD_MODE_ENTRY: &str = "authProvider.removed-session.passwordMode";
 
-/// Stores [`PolicyEntry::is_edit`] among the hints, where release 0.1.2 takes it for the fingerprint of no line.
-const EDIT_HINT: i64 = i64::from_be_bytes(*b"zpl-edit");
+/// The tag that stores [`PolicyEntry::is_edit`].
+const EDIT_TAG: i64 = i64::from_be_bytes(*b"zpl-edit");
 
 /// The users and settings that travel with the data. The default stands for a tree without a policy.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -83,8 +82,6 @@ pub struct PolicyEntry {
     pub value: Option<String>,
     /// Whether it stands for the operator's line: an adopted edit, or the default that `--unset` has put in its place.
     pub is_edit: bool,
-    /// Only members that run release 0.1.2 supply and read these fingerprints of their own lines.
-    pub hints_for_0_1_2: BTreeSet<i64>,
 }
 
 /// Whether the policy can hold this setting: it must be reloadable, and the same on all members.
@@ -268,11 +265,12 @@ impl Policy {
                 to.buf(Some(name.as_bytes()));
                 to.i64(entry.version);
                 to.buf(entry.value.as_deref().map(str::as_bytes));
-                // `is_edit` has no field, because release 0.1.2 must still be able to read the entry.
-                let mut hints = Vec::from_iter(entry.hints_for_0_1_2.iter().copied());
-                hints.extend(entry.is_edit.then_some(EDIT_HINT));
-                to.count(Some(hints.len()));
-                hints.into_iter().for_each(|it| to.i64(it));
+                let tag = match name.as_str() {
+                    PASSWORD_MODE_ENTRY => Some(self.password_mode as i64),
+                    _ => entry.is_edit.then_some(EDIT_TAG),
+                };
+                to.count(Some(tag.iter().len()));
+                tag.into_iter().for_each(|it| to.i64(it));
             }
         }
         if has_subtree_acls {
@@ -287,9 +285,6 @@ impl Policy {
     }
 
     /// The settings by the names under which they are stored.
-    ///
-    /// [`SECRET_PASSWORDS_KEY`] is unknown to release 0.1.2. Its removal gets the prefix [`REMOVED_LATER_SETTING`], so that a rollback
-    /// works after an `--unset`. While it is set it keeps its name, so that 0.1.2 rejects the policy instead of ignoring the setting.
     fn stored_settings(&self) -> BTreeMap<String, PolicyEntry> {
         let stored = self.settings.clone().into_iter().map(|(name, entry)| {
             match name == SECRET_PASSWORDS_KEY && entry.value.is_none() {
@@ -297,13 +292,8 @@ impl Policy {
                 false => (name, entry),
             }
         });
-        let mode = (self.password_mode != PasswordMode::Unset).then(|| {
-            let entry = PolicyEntry {
-                hints_for_0_1_2: [self.password_mode as i64].into(),
-                ..PolicyEntry::default()
-            };
-            (PASSWORD_MODE_ENTRY.to_owned(), entry)
-        });
+        let mode = (self.password_mode != PasswordMode::Unset)
+            .then(|| (PASSWORD_MODE_ENTRY.to_owned(), PolicyEntry::default()));
         stored.chain(mode).collect()
     }
 
@@ -338,29 +328,30 @@ impl Policy {
         for entries in [&mut policy.settings, &mut policy.users] {
             for _ in 0..from.count()?.unwrap_or(0) {
                 let (name, version, value) = (text(from)?, from.i64()?, text(from)?);
-                let hints = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
-                let mut hints_for_0_1_2 = hints.collect::<Result<BTreeSet<_>, _>>()?;
-                entries.insert(
-                    name.unwrap_or_default(),
-                    PolicyEntry {
-                        version,
-                        value,
-                        // `encode` stores this flag as an extra hint.
-                        is_edit: hints_for_0_1_2.remove(&EDIT_HINT),
-                        hints_for_0_1_2,
-                    },
-                );
+                let tags = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
+                let tags = tags.collect::<Result<BTreeSet<_>, _>>()?;
+                let name = name.unwrap_or_default();
+                if name == PASSWORD_MODE_ENTRY {
+                    let mut modes = [PasswordMode::Secret, PasswordMode::Public].into_iter();
+                    let stored = modes.find(|&mode| tags.contains(&(mode as i64)));
+                    policy.password_mode = stored.unwrap_or_default();
+                } else {
+                    let is_edit = tags.contains(&EDIT_TAG);
+                    entries.insert(
+                        name,
+                        PolicyEntry {
+                            version,
+                            value,
+                            is_edit,
+                        },
+                    );
+                }
             }
         }
         // This undoes the renaming of `stored_settings`.
         let removal = format!("{REMOVED_LATER_SETTING}{SECRET_PASSWORDS_KEY}");
         if let Some(entry) = policy.settings.remove(&removal) {
             (policy.settings).insert(SECRET_PASSWORDS_KEY.to_owned(), entry);
-        }
-        if let Some(entry) = policy.settings.remove(PASSWORD_MODE_ENTRY) {
-            let mut modes = [PasswordMode::Secret, PasswordMode::Public].into_iter();
-            let stored = modes.find(|&mode| entry.hints_for_0_1_2.contains(&(mode as i64)));
-            policy.password_mode = stored.unwrap_or_default();
         }
         if format == FORMAT_WITH_SUBTREE_ACLS {
             for _ in 0..from.count()?.unwrap_or(0) {

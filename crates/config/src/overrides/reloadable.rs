@@ -2,7 +2,7 @@
 //!
 //! A *line* is the operator's value of a setting, usually in `zoo.cfg`. An *override* is a value from `zooid reload` that replaces it.
 //! The *policy* has the overrides that are replicated to all members. `zooid reload --unset` cannot delete a line, so it can override
-//! one with the setting's default. A *hidden* line of the overrides has a prefix that makes it a comment for earlier releases.
+//! one with the setting's default.
 
 use std::path::Path;
 
@@ -20,106 +20,74 @@ pub const OVERRIDES_FILE: &str = "zooid.overrides.cfg";
 /// The file in `dataDir` with all users in force, once they differ from the operator's password file.
 pub const USERS_FILE: &str = "zooid.users";
 
-/// Version 0.1.1 does not start if [`OVERRIDES_FILE`] sets a key that it cannot reload. The lines of
-/// such keys therefore have this prefix, which it reads as a comment.
-const FORMAT_2: &[u8] = b"#format2 ";
+/// Stored files can have these before the line of a key.
+const EARLIER_PREFIXES: [&[u8]; 2] = [b"#format2 ", b"#format4 "];
 
-/// The prefix of the keys that 0.1.2 does not know and can safely ignore. Both 0.1.1 and 0.1.2 read it as a comment.
-const FORMAT_4: &[u8] = b"#format4 ";
-
-/// Returns the prefix of a key's line in [`OVERRIDES_FILE`], or `None` if the key is not reloadable.
+/// Whether a running server can change this key.
 ///
-/// A release rejects a key that it cannot reload, unless the prefix is unknown to it. So a newly reloadable key needs a prefix that
-/// no published release reads, or else it blocks a rollback. Every use of a reloadable setting must read the live configuration, or be
-/// updated by `runtime/settings/reload`.
-fn override_prefix(key: Key) -> Option<&'static [u8]> {
-    match key {
-        // Release 0.1.1 already reloads these, so they need no prefix.
-        Key::LogLevel
-        | Key::SlowRequest
-        | Key::MinSessionTimeout
-        | Key::MaxSessionTimeout
-        | Key::MaxClientCnxns
-        | Key::MaxCnxns
-        | Key::MaxTreeBytes
-        | Key::GlobalOutstandingLimit
-        | Key::MultiReadMaxOps
-        | Key::MultiReadMaxResponseBytes
-        | Key::ThrottledOpWaitTime
-        | Key::ConnectionThrottleTokens
-        | Key::ConnectionThrottleFillTime
-        | Key::ConnectionThrottleFillCount
-        | Key::ConnectionThrottleFreezeTime
-        | Key::ConnectionThrottleDropIncrease
-        | Key::ConnectionThrottleDropDecrease
-        | Key::ConnectionThrottleDecreaseRatio
-        | Key::ConnectionThrottleWeightEnabled
-        | Key::ConnectionThrottleGlobalWeight
-        | Key::ConnectionThrottleLocalWeight
-        | Key::ConnectionThrottleRenewWeight
-        | Key::EnforceQuota
-        | Key::FourLetterWhitelist
-        | Key::ApiAccess
-        | Key::ReconfigEnabled
-        | Key::Administrators
-        | Key::AuthProvider
-        | Key::SaslPasswordFile
-        | Key::SuperDigest
-        | Key::SaslSuperUser
-        | Key::AllowSaslFailedClients
-        | Key::EnforceAuthEnabled
-        | Key::EnforceAuthSchemes
-        | Key::SessionRequireClientSaslAuth => Some(b""),
-        // Hidden from 0.1.1, and read by 0.1.2. That release does not know `SecretPasswords`, so it refuses to start instead of
-        // dropping a protection.
-        Key::WaitingBytesSession
-        | Key::WaitingBytesAddress
-        | Key::WaitingBytesAll
-        | Key::WatchesSession
-        | Key::WatchesAddress
-        | Key::WatchesBytes
-        | Key::MaxIdentities
-        | Key::SecretPasswords
-        | Key::NettyHandshakeLimit => Some(FORMAT_2),
-        // Hidden from 0.1.1 and 0.1.2.
-        Key::LeaderPriority => Some(FORMAT_4),
-        // All other keys need a restart.
-        _ => None,
-    }
-}
-
+/// A release does not start with an override that it cannot reload, so a newly reloadable key needs an upgrade step for the rollback.
+/// Every use of a reloadable setting must read the live configuration, or be updated by `runtime/settings/reload`.
 pub(crate) fn is_reloadable(key: Key) -> bool {
-    override_prefix(key).is_some()
+    matches!(
+        key,
+        Key::LogLevel
+            | Key::SlowRequest
+            | Key::MinSessionTimeout
+            | Key::MaxSessionTimeout
+            | Key::MaxClientCnxns
+            | Key::MaxCnxns
+            | Key::MaxTreeBytes
+            | Key::GlobalOutstandingLimit
+            | Key::MultiReadMaxOps
+            | Key::MultiReadMaxResponseBytes
+            | Key::ThrottledOpWaitTime
+            | Key::ConnectionThrottleTokens
+            | Key::ConnectionThrottleFillTime
+            | Key::ConnectionThrottleFillCount
+            | Key::ConnectionThrottleFreezeTime
+            | Key::ConnectionThrottleDropIncrease
+            | Key::ConnectionThrottleDropDecrease
+            | Key::ConnectionThrottleDecreaseRatio
+            | Key::ConnectionThrottleWeightEnabled
+            | Key::ConnectionThrottleGlobalWeight
+            | Key::ConnectionThrottleLocalWeight
+            | Key::ConnectionThrottleRenewWeight
+            | Key::EnforceQuota
+            | Key::FourLetterWhitelist
+            | Key::ApiAccess
+            | Key::ReconfigEnabled
+            | Key::Administrators
+            | Key::AuthProvider
+            | Key::SaslPasswordFile
+            | Key::SuperDigest
+            | Key::SaslSuperUser
+            | Key::AllowSaslFailedClients
+            | Key::EnforceAuthEnabled
+            | Key::EnforceAuthSchemes
+            | Key::SessionRequireClientSaslAuth
+            | Key::WaitingBytesSession
+            | Key::WaitingBytesAddress
+            | Key::WaitingBytesAll
+            | Key::WatchesSession
+            | Key::WatchesAddress
+            | Key::WatchesBytes
+            | Key::MaxIdentities
+            | Key::SecretPasswords
+            | Key::NettyHandshakeLimit
+            | Key::LeaderPriority
+    )
 }
 
-/// Sets or removes a key in the content of [`OVERRIDES_FILE`], with the prefix that hides it from earlier releases.
+/// Sets or removes a key in the content of [`OVERRIDES_FILE`].
 pub(crate) fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<u8> {
-    let prefix = lookup::find(key).and_then(|spec| override_prefix(spec.key));
-    let Some(prefix) = prefix.filter(|it| !it.is_empty()) else {
-        // This key needs no prefix.
-        return with_setting(text, key, value);
-    };
-    // `with_setting` takes a prefixed line for a comment. So the old line is removed here, and the new one prefixed.
-    let entry = format!("{key}=");
-    let hidden = [prefix, entry.as_bytes()].concat();
-    let mut lines = natural_lines(text);
-    lines.retain(|line| !line.starts_with(&hidden));
-    let edited = with_setting(&lines.concat(), key, value);
-    let mut result = Vec::new();
-    for line in natural_lines(&edited) {
-        if line.starts_with(entry.as_bytes()) {
-            result.extend_from_slice(prefix);
-        }
-        result.extend_from_slice(line);
-    }
-    result
+    with_setting(&override_lines(text), key, value)
 }
 
 /// Returns the content of [`OVERRIDES_FILE`] as lines of a configuration file, without the format prefixes.
 pub(crate) fn override_lines(text: &[u8]) -> Vec<u8> {
     let lines = natural_lines(without_bom(text)).into_iter();
     let revealed = lines.map(|line| {
-        let mut prefixes = [FORMAT_2, FORMAT_4].into_iter();
+        let mut prefixes = EARLIER_PREFIXES.into_iter();
         prefixes
             .find_map(|it| line.strip_prefix(it))
             .unwrap_or(line)

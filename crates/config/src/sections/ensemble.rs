@@ -125,7 +125,7 @@ impl MembershipConfig {
         let void = void_versions(&stored_membership_path(file, data_dir));
         if (self.dynamic_config_file.as_deref()).is_some_and(|it| void.contains(&version_of(it))) {
             let text = "a reset has discarded the version of this file. If this warning outlasts a restart, name \
-                        the newest zoo.cfg.dynamic.VERSION in dataDir: Apache ZooKeeper and Zooid 0.1.1 would impose that membership on the ensemble";
+                        the newest zoo.cfg.dynamic.VERSION in dataDir: Apache ZooKeeper would impose that membership on the ensemble";
             v.warn_key(WarningSeverity::Warning, Key::DynamicConfigFile, text);
         }
         let MembershipChoice::Stored(version) = choice else {

@@ -8,22 +8,17 @@ use zooid_proto::records::Acl;
 
 /// It has replaced `api.access=all`, and removed the user `bob`.
 fn policy(value: Option<&str>) -> Policy {
-    let entry = |value: Option<&str>, hints: &[i64]| PolicyEntry {
+    let entry = |value: Option<&str>| PolicyEntry {
         version: 7,
         value: value.map(str::to_owned),
         is_edit: false,
-        hints_for_0_1_2: hints.iter().copied().collect(),
     };
     Policy {
         id: 10,
         version: 7,
         secret: [b's'; 32],
-        settings: [(
-            "api.access".to_owned(),
-            entry(value, &[0x0fa2_7587_a0e1_e5cc]),
-        )]
-        .into(),
-        users: [("bob".to_owned(), entry(None, &[]))].into(),
+        settings: [("api.access".to_owned(), entry(value))].into(),
+        users: [("bob".to_owned(), entry(None))].into(),
         ..Policy::default()
     }
 }
@@ -34,10 +29,12 @@ fn format_1_is_read_whole_or_not_at_all() {
         \0\0\0\x01\0\0\0\x0aapi.access\0\0\0\0\0\0\0\x07\0\0\0\x04none\0\0\0\x01\x0f\xa2u\x87\xa0\xe1\xe5\xcc\
         \0\0\0\x01\0\0\0\x03bob\0\0\0\0\0\0\0\x07\xff\xff\xff\xff\0\0\0\0";
     let mut policy = policy(Some("none"));
-    assert_eq!(
-        policy.encode().escape_ascii().to_string(),
-        SAMPLE.escape_ascii().to_string()
-    );
+    // The sample's unknown tag is dropped.
+    let without_tag = SAMPLE
+        .escape_ascii()
+        .to_string()
+        .replace(r"\x01\x0f\xa2u\x87\xa0\xe1\xe5\xcc", r"\x00");
+    assert_eq!(policy.encode().escape_ascii().to_string(), without_tag);
     assert!(Policy::decode(SAMPLE).unwrap() == policy);
     assert!((0..SAMPLE.len()).all(|length| Policy::decode(&SAMPLE[..length]).is_err()));
     policy
@@ -45,12 +42,7 @@ fn format_1_is_read_whole_or_not_at_all() {
         .values_mut()
         .for_each(|it| it.is_edit = true);
     let edited = policy.encode();
-    assert!(
-        edited
-            .escape_ascii()
-            .to_string()
-            .contains(r"\x02\x0f\xa2u\x87\xa0\xe1\xe5\xcczpl-edit")
-    );
+    assert!(edited.escape_ascii().to_string().contains(r"\x01zpl-edit"));
     assert!(Policy::decode(&edited).unwrap() == policy);
     policy
         .settings

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Integrity {
-    /// The members whose data state is known. Apache ZooKeeper and older releases report none.
+    /// The members whose data state is known. Apache ZooKeeper reports none.
     pub members: Vec<MemberData>,
     /// The server IDs of the absent voters without which no leader is elected.
     pub waiting_for: Vec<i64>,

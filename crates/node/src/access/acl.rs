@@ -40,7 +40,7 @@ pub fn grants(settings: &Settings, list: &[Acl<'_>], wanted: i32, ids: &[Id<'_>]
         })
 }
 
-/// The ACL of the policy. Java and earlier releases let only a super user read it.
+/// The ACL of the policy. Java lets only a super user read it.
 pub(crate) fn policy_acl() -> [Acl<'static>; 1] {
     [Acl::new(perms::READ, SUPER, "policy")]
 }

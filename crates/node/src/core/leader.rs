@@ -198,7 +198,7 @@ impl Leader {
             alarms: pipeline.alarms.raised(),
             subtree_acls: Some(&pipeline.shared.subtree_acls),
         };
-        // The learner is Java or an earlier release, or has yet to learn of the alarm.
+        // The learner is Java, or has yet to learn of the alarm.
         let author = Author::new(request.session, &request.identities);
         if session_check.is_ok() && pipeline.alarms.refuses_request(author, op, &request.body) {
             return self.refuse_learner(pipeline, request, ErrorCode::QuotaExceeded, now);

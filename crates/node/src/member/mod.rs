@@ -422,7 +422,6 @@ impl Member {
                 && !self.core.has_peer_output()
                 && !self.report_digest_change()
                 && !self.core.exchange_headroom(&mut self.peer)
-                && !self.peer.set_policy_version(self.shared.policy.version())
                 && !self.end_drain(now)
             {
                 self.report_subtree_acls();

@@ -53,13 +53,6 @@ impl<'a> Destination<'a> {
         let is_same = keys.matches(archive.keys(), line, i64::MAX) && !keys.needs_snapshot();
         match server_writing(line) {
             _ if is_same => {}
-            // Release 0.1.1 records no keys, and would go on writing a superseded timeline.
-            Some(mark) if keys.is_empty() && line.objects().all(|it| it.encrypted) => {
-                created.notes.push(format!(
-                    "a restore also needs the key of server {}, which does not record it",
-                    mark.member
-                ));
-            }
             Some(mark) => bail!(
                 "server {} writes this backup, and has stored no snapshot with these keys: pass its backup.keyFile as \
                  --key-file, or use another location",

@@ -28,8 +28,6 @@ use crate::endpoint::ClientEndpoint;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The timeout of each step of a probe: name resolution, connection and answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a waiting member expects a query. Version 0.1.0 sends none, and is answered after this time.
-const QUERY_TIMEOUT: Duration = Duration::from_millis(100);
 /// A waiting member's answer. ` ready` follows once it has negotiation all initial members.
 const GREETING: &str = "zooid: an empty member";
 
@@ -104,12 +102,10 @@ pub(super) async fn answer_queries(listener: TcpListener, is_ready: Arc<AtomicBo
         };
         let is_ready = is_ready.clone();
         tokio::spawn(async move {
-            if timeout(QUERY_TIMEOUT, socket.peek(&mut [0])).await.is_ok() {
-                let mut query = [0; QUERY.len()];
-                let read = timeout(PROBE_TIMEOUT, socket.read_exact(&mut query)).await;
-                if !matches!(read, Ok(Ok(_))) || query != *QUERY {
-                    return;
-                }
+            let mut query = [0; QUERY.len()];
+            let read = timeout(PROBE_TIMEOUT, socket.read_exact(&mut query)).await;
+            if !matches!(read, Ok(Ok(_))) || query != *QUERY {
+                return;
             }
             let ready = match is_ready.load(Ordering::Relaxed) {
                 true => " ready",
@@ -157,42 +153,26 @@ async fn query_port(host: &str, port: u16) -> Option<String> {
     let addresses = timeout(PROBE_TIMEOUT, lookup_host((host, port))).await;
     let addresses: Vec<_> = addresses.ok()?.ok()?.collect();
     for address in addresses {
-        let answer = match exchange(address, QUERY).await {
-            // A waiting member of version 0.1.0 closes the connection, and greets only a silent caller.
-            Some(ElectionPortReply::Closed) => exchange(address, &[]).await,
-            answer => answer,
-        };
-        match answer {
-            Some(ElectionPortReply::Text(text)) => return Some(text),
-            Some(ElectionPortReply::Closed) => return Some(String::new()),
-            None => {}
+        if let Some(answer) = exchange(address).await {
+            return Some(answer);
         }
     }
     None
 }
 
-/// The outcome of one connection to an election port.
-enum ElectionPortReply {
-    /// What arrived before the end of the connection or the timeout.
-    Text(String),
-    /// The connection ended without any data.
-    Closed,
-}
-
-async fn exchange(address: SocketAddr, query: &[u8]) -> Option<ElectionPortReply> {
+/// Returns what arrives before the end of the connection or the timeout, or `None` if nothing listens.
+async fn exchange(address: SocketAddr) -> Option<String> {
     let mut socket = timeout(PROBE_TIMEOUT, TcpStream::connect(address))
         .await
         .ok()?
         .ok()?;
     let mut answer = Vec::new();
-    let ended = timeout(PROBE_TIMEOUT, async {
-        socket.write_all(query).await?;
+    let _ = timeout(PROBE_TIMEOUT, async {
+        socket.write_all(QUERY).await?;
         socket.take(MAX_ANSWER_BYTES).read_to_end(&mut answer).await
-    });
-    Some(match ended.await.is_ok() && answer.is_empty() {
-        true => ElectionPortReply::Closed,
-        false => ElectionPortReply::Text(String::from_utf8_lossy(&answer).into_owned()),
     })
+    .await;
+    Some(String::from_utf8_lossy(&answer).into_owned())
 }
 
 /// Returns whether the member on this host is waiting for its peers.

@@ -59,7 +59,7 @@ pub enum SkipReason {
     },
     /// The leader cannot raise the counter in one transaction, and it would take too many steps.
     #[error(
-        "its sequence counter was {wanted} and is now {current}: raising it that far needs a leader that runs Zooid 0.1.4 or later"
+        "its sequence counter was {wanted} and is now {current}: raising it that far needs a leader that runs Zooid"
     )]
     CounterTooFar {
         /// The counter after the restore.

@@ -146,7 +146,7 @@ impl RulePlan {
             None => {
                 ensure!(
                     !matches!(update, PolicyUpdate::ReplaceSubtreeAcls(_)),
-                    "nothing was changed: a file needs a serving member with Zooid 0.1.4 or later\n  {}",
+                    "nothing was changed: a file needs a serving member that runs Zooid\n  {}",
                     previews.unknown.join("\n  ")
                 );
                 newest

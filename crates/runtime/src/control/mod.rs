@@ -51,7 +51,6 @@ operations![
     access_check::ListDenials,
     credentials::ListCredentials,
     open_subtrees::OpenSubtrees,
-    policy::AcceptPolicy,
     policy::CommitPolicy,
     policy::FinishReload,
     policy::ListUsers,

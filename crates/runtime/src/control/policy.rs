@@ -49,10 +49,6 @@ pub struct FinishReload {
     pub edits: Option<Edits>,
 }
 
-/// Ends the wait of a member that runs release 0.1.2. Later releases have nothing to do.
-#[derive(Serialize, Deserialize)]
-pub struct AcceptPolicy {}
-
 /// Returns each SASL user's name and *source*: whether the JAAS file, the password file or the policy defines its password.
 #[derive(Serialize, Deserialize)]
 pub struct ListUsers {}
@@ -100,7 +96,7 @@ impl Operation for CommitPolicy {
             .await?;
             match change.commit(server, version).await? {
                 CommitResult::Done(version) => return Ok(Some(version)),
-                // The leader runs Java or an earlier release. The caller falls back to changing each member's files.
+                // The leader runs Java. The caller falls back to changing each member's files.
                 CommitResult::Unsupported => return Ok(None),
                 CommitResult::Conflict => {}
             }
@@ -143,20 +139,6 @@ impl Operation for FinishReload {
             )),
             None => Ok(()),
         }
-    }
-}
-
-impl Operation for AcceptPolicy {
-    const NAME: &'static str = "acceptPolicy";
-    type Reply = ();
-
-    fn audit(&self) -> Option<String> {
-        // The request is audited by its name alone.
-        Some(String::new())
-    }
-
-    async fn run(self, _: &Arc<Server>, _: &Caller) -> Result<(), String> {
-        Ok(())
     }
 }
 

@@ -55,7 +55,7 @@ pub enum PolicyUpdate {
         /// Whether an enforced rule stays.
         is_trial_only: bool,
     },
-    /// Replaces the rules at several paths. Releases before 0.1.4 cannot submit it, but apply its transaction.
+    /// Replaces the rules at several paths.
     ReplaceSubtreeAcls(Vec<RuleReplacement>),
     /// Changes a user's password, and keeps the current one as the old one.
     RotatePassword {

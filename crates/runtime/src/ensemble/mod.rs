@@ -510,7 +510,7 @@ impl EnsembleEngine {
                     self.barrier.cancel();
                     self.ports.set_leading(matches!(role, Role::Leading { .. }));
                     self.show(true);
-                    // Java or an earlier release may have left more logs than a cleanup job keeps.
+                    // Java may have left more logs than a cleanup job keeps.
                     if self.shared.is_running() && self.shared.backlog.spare_logs() == 0 {
                         self.disk.request_snapshot();
                     }

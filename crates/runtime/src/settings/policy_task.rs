@@ -95,7 +95,7 @@ struct PolicyFollower {
     /// The generation of the tree, which changes when the tree is replaced, and whether the server was running,
     /// when its files were last made private.
     restricted: Option<(u64, bool)>,
-    /// The last leader that refused a policy, because it runs Java or release 0.1.1. Each refused commit would cost a transaction.
+    /// The last leader that refused a policy, because it runs Java. Each refused commit would cost a transaction.
     unsupported: Option<Leadership>,
     adoption: AdoptionSchedule,
 }

@@ -64,7 +64,7 @@ impl Goal {
 
 /// What a member has answered.
 enum Answer {
-    /// It runs Zooid. The report of release 0.1.4 has the defaults.
+    /// It runs Zooid. The report of the previous release has the defaults.
     Supported(PasswordReport),
     /// It runs Apache ZooKeeper, or did when this member last heard from it.
     Unsupported,

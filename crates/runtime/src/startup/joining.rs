@@ -97,7 +97,7 @@ pub async fn watch(server: Arc<Server>) {
 }
 
 /// While this server leads an ensemble that uses `--peers`, removes surplus members, which may be down, and the
-/// client ports that earlier releases listed. Runs until shutdown.
+/// client ports that a stored membership may list. Runs until shutdown.
 pub(crate) async fn prune(server: Arc<Server>) {
     let Some(own) = &server.config().joins else {
         return;
@@ -112,8 +112,7 @@ pub(crate) async fn prune(server: Arc<Server>) {
         let current = in_force(&server);
         let mut next = current.clone();
         // Curator replaces its connect string by the listed client addresses, so all must go at once.
-        if next.members.values().any(|it| it.client.is_some()) && are_upgraded(&server, &next).await
-        {
+        if next.members.values().any(|it| it.client.is_some()) {
             next.members.values_mut().for_each(|it| it.client = None);
         }
         if let Some(set) = &set {
@@ -135,18 +134,6 @@ pub(crate) async fn prune(server: Arc<Server>) {
             reconfigure(&server, &next, &mut said).await;
         }
     }
-}
-
-/// Whether no member runs a release that would list its client port again.
-async fn are_upgraded(server: &Server, members: &Membership) -> bool {
-    let survey = cluster::survey(server, |_| true).await;
-    let versions = survey
-        .serving()
-        .filter_map(|(_, it)| it.kind.zooid_version());
-    versions
-        .filter(|it| Version::parse(it) > Version(0, 1, 1))
-        .count()
-        == members.members.len()
 }
 
 /// Removes the surplus members before this server stops, because that may need its vote.

@@ -122,7 +122,6 @@ impl PeerContext {
             tolerates_loss: self.repair.tolerates_loss,
             digests: self.repair.digests.clone(),
             headroom: self.headroom,
-            policy_version: self.policy_version,
             electorate: (self.elections.voters().iter().copied())
                 .filter(|&sid| self.committed.may_lead(sid) || self.last_seen().may_lead(sid))
                 .chain(

@@ -10,7 +10,7 @@ const MAGIC: [u8; 4] = *b"ZHB1";
 /// The size of a notification without its configuration.
 const NOTIFICATION_HEADER_BYTES: usize = 44;
 
-const HEARTBEAT_BYTES: usize = 80;
+pub(crate) const HEARTBEAT_BYTES: usize = 80;
 
 const SERVING: u32 = 1;
 const REACHES_QUORUM: u32 = 2;
@@ -56,9 +56,9 @@ pub(crate) struct Report {
     pub(crate) disk_ms: u64,
     /// Whether the sender's unsynced transactions have reached their bound.
     pub(crate) backlog_full: bool,
-    /// The sender's leader priority. Releases before 0.1.3 send none.
+    /// The sender's leader priority.
     pub(crate) priority: u32,
-    /// Releases before 0.1.4 send none.
+    /// What the sender observes of the voters.
     pub(crate) voters: VoterBits,
 }
 

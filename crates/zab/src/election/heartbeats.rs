@@ -138,6 +138,13 @@ impl Elections {
         if !self.detector.on_heartbeat(sid, body) {
             self.links.reject_link(sid, "malformed heartbeat", now, out);
         } else if !is_known {
+            if body.len() < crate::detector::HEARTBEAT_BYTES {
+                tracing::warn!(
+                    peer = sid,
+                    advice = zooid_proto::releases::UPGRADE_ADVICE,
+                    "a member runs a Zooid release that this one does not support"
+                );
+            }
             self.update_connections(now, out);
         }
     }

@@ -46,7 +46,10 @@ impl Elections {
                 true
             }
             Err(error) => {
-                let why = format!("malformed data report: {error}");
+                let why = format!(
+                    "malformed data report: {error}. If it runs an old release, {}",
+                    zooid_proto::releases::UPGRADE_ADVICE
+                );
                 self.links.reject_link(sid, &why, now, out);
                 false
             }

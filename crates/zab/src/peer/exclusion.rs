@@ -1,6 +1,6 @@
 //! Withdraws a voter whose data belongs to another history than that of the serving quorum.
 //!
-//! This covers what data reports cannot: members and data from Java or an earlier release. The voter
+//! This covers what data reports cannot: members and data from Java. The voter
 //! could win the next election and replace the quorum's data. It cannot tell which history the operator
 //! wants, so it keeps its data and contacts no member until it is restarted.
 

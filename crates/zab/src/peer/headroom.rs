@@ -46,7 +46,7 @@ impl Peer {
         for (_, learner) in leader.learners().filter(|(_, it)| it.is_identified()) {
             let sid = learner.sid;
             if elections.voters().contains(&sid) && !elections.detector.is_suspected(sid) {
-                // Java and earlier releases report nothing, and count as unlimited.
+                // Java reports nothing, and counts as unlimited.
                 let reported = elections.reports.last_of(sid).map(|it| it.headroom.own);
                 voters.insert(sid, reported.unwrap_or_default());
             }

@@ -91,17 +91,6 @@ impl Peer {
         self.core.elections.reports.needs_review = true;
     }
 
-    /// Sets the version in this member's data report. Returns whether it has changed, which can produce outputs.
-    #[inline]
-    pub fn set_policy_version(&mut self, version: i64) -> bool {
-        let has_changed = std::mem::replace(&mut self.core.policy_version, version) != version;
-        if has_changed {
-            self.core.elections.reports.needs_review = true;
-            self.run_transitions();
-        }
-        has_changed
-    }
-
     /// Applies all rules to the current evidence. Each is idempotent.
     pub(super) fn review_data(&mut self) {
         self.core.elections.reports.needs_review = false;
@@ -445,7 +434,6 @@ impl Peer {
                 origin,
                 it.digests.has_mismatch(),
                 it.headroom,
-                it.policy_version,
                 it.electorate.clone(),
             )
         };

@@ -37,8 +37,6 @@ pub struct DataReport {
     pub proposal: Option<String>,
     /// When its detour began (Unix ms), if that is known to have only opened and closed sessions.
     pub(crate) unused_detour: Option<i64>,
-    /// Only release 0.1.2 reads it: with a new disk, that admits no clients until another member reports its policy.
-    pub(crate) policy_version: i64,
 }
 
 /// The `first_write` of a history that may have changed a node at any point.
@@ -109,7 +107,7 @@ impl DataReport {
             _ if !RepairSafeguard::EmptyEnsembleYields.applies() => None,
             _ if self.is_empty() && counter(committed) != 0 => Some(committed),
             Some(_) => None,
-            // Release 0.1.4 counts the commit of the initial policy as a write, which an unused history can contain too.
+            // The previous release counts the commit of the initial policy as a write, which an unused history can contain too.
             None => (other.first_write).filter(|&zxid| zxid <= known && !self.shares(other, zxid)),
         }
     }
@@ -160,7 +158,7 @@ impl DataReport {
     /// Whether a change of a node may be committed, as far as this member knows.
     pub(crate) fn has_committed_write(&self) -> bool {
         let committed = self.provenance.committed;
-        // Under Java or an earlier release, it has recorded nothing.
+        // Under Java, it has recorded nothing.
         let is_unrecorded = committed.epoch < self.position.epoch;
         (self.first_write)
             .is_some_and(|zxid| zxid <= committed.zxid || zxid == UNKNOWN_WRITE || is_unrecorded)
@@ -246,9 +244,8 @@ impl DataReport {
         to.buf(self.proposal.as_deref().map(str::as_bytes));
         to.i64(self.unused_detour.unwrap_or(0));
         to.i64(self.headroom.own.measured_tree_bytes.cast_signed());
-        to.i64(self.policy_version);
-        // Two fingerprints of access rules. With zeros, release 0.1.2 sees no objection to its own.
-        to.i64(0);
+        // Reserved.
+        to.raw(&[0; 16]);
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
     }
@@ -265,25 +262,14 @@ impl DataReport {
             tolerates_loss: from.bool()?,
             digests: DigestTrace::decode(from)?,
             headroom: HeadroomReport::decode(from)?,
-            electorate: BTreeSet::new(),
-            first_write: Some(UNKNOWN_WRITE),
-            proposal: None,
-            unused_detour: None,
-            policy_version: 0,
+            electorate: (0..from.count()?.unwrap_or(0))
+                .map(|_| from.i64())
+                .collect::<Result<_, _>>()?,
+            first_write: Some(from.i64()?).filter(|&zxid| zxid > 0),
+            proposal: from.buf()?.map(|it| String::from_utf8_lossy(&it).into()),
+            unused_detour: Some(from.i64()?).filter(|&ms| ms != 0),
         };
-        if from.remaining() > 0 {
-            let voters = (0..from.count()?.unwrap_or(0)).map(|_| from.i64());
-            report.electorate = voters.collect::<Result<_, _>>()?;
-            report.first_write = Some(from.i64()?).filter(|&zxid| zxid > 0);
-            report.proposal = from.buf()?.map(|it| String::from_utf8_lossy(&it).into());
-            report.unused_detour = Some(from.i64()?).filter(|&ms| ms != 0);
-            report.headroom.own.measured_tree_bytes =
-                from.i64().map_or(u64::MAX, i64::cast_unsigned);
-            report.policy_version = from.i64().unwrap_or(0);
-        } else if report.provenance.is_unreplicated() && !report.is_empty() {
-            // Version 0.1.1 ends its report here. No other member shares such a history yet.
-            report.first_write = Some(report.provenance.committed.zxid.max(1));
-        }
+        report.headroom.own.measured_tree_bytes = from.i64()?.cast_unsigned();
         Ok(report)
     }
 }
@@ -318,13 +304,12 @@ mod tests {
         let trailer =
             b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
         let second = b"\0\0\0\0\0\0\x01\0";
-        let third = b"\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\0";
+        let third = &[0; 16];
         let mut report = DataReport {
             electorate: [1, 7].into(),
             first_write: Some(0x1_0000_0002),
             proposal: Some("m".into()),
             unused_detour: Some(9),
-            policy_version: 5,
             ..DataReport::default()
         };
         report.headroom.own.measured_tree_bytes = 256;
@@ -337,12 +322,8 @@ mod tests {
             .unwrap()
             .strip_suffix(trailer)
             .unwrap();
-        let first_write = DataReport::decode(released).unwrap().first_write;
-        assert_eq!(first_write, Some(UNKNOWN_WRITE));
         let later = [released, trailer, second, third, b"more"].concat();
         assert_eq!(DataReport::decode(&later).unwrap(), report);
-        let earlier = DataReport::decode(&[released, trailer].concat()).unwrap();
-        assert_eq!(earlier.headroom.own.measured_tree_bytes, u64::MAX);
-        assert_eq!(earlier.policy_version, 0);
+        assert!(DataReport::decode(released).is_err());
     }
 }

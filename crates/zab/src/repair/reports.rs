@@ -11,7 +11,7 @@ use crate::io::Sid;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
     Report,
-    /// The vote of Java or an earlier release, which is at least that server's own position.
+    /// The vote of Java, which is at least that server's own position.
     Vote,
     /// The notification of such a server that has a leader. Its log may have grown since.
     Role,

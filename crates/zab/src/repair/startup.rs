@@ -1,6 +1,6 @@
 //! Reconciles the stored provenance with the data that was recovered.
 //!
-//! The provenance is written lazily, and not at all while Java or an earlier release uses the data.
+//! The provenance is written lazily, and not at all while Java uses the data.
 //! Whatever the data does not bear out is dropped, so that it cannot exclude a correct member.
 
 use zooid_proto::provenance::{Position, Provenance, RecoveryCause};

@@ -121,7 +121,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// The ACL of every rule and of their parent. Java and earlier releases reject the scheme
+    /// The ACL of every rule and of their parent. Java rejects the scheme
     /// `super` in an ACL even with `skipACL`, so only a leader that has checked for an
     /// administrator can have stored it.
     pub fn acl() -> [Acl<'static>; 2] {

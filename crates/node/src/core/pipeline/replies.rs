@@ -194,14 +194,7 @@ impl Pipeline {
                 let close = (op == OpCode::CloseSession).then_some(CloseMode::Flush);
                 // The leader decides the outcome. A learner's own error code may replace the
                 // leader's, but must never turn a committed write into a failure.
-                let refusal = match (error, refusal) {
-                    (Some(_), Some(code)) => Some(Refusal::without_results(code)),
-                    // A leader of release 0.1.1 logs an alarm's refusal of a multi without results.
-                    (Some(err), None) if err == ErrorCode::QuotaExceeded.code() => {
-                        Some(request.refusal(ErrorCode::QuotaExceeded))
-                    }
-                    _ => None,
-                };
+                let refusal = error.and(refusal).map(Refusal::without_results);
                 self.post(request, shown, zxid, close, move |out, xid| match refusal {
                     Some(refusal) => refusal.write(out, xid, zxid),
                     None => write_reply(out, op, xid, zxid, entry, applied),

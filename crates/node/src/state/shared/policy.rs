@@ -5,7 +5,7 @@
 //! | term | meaning |
 //! |---|---|
 //! | policy | the users, settings and subtree ACLs that commands have set for all members. A znode stores it |
-//! | invalid | that znode is unreadable, or was changed under *another leader*: Apache ZooKeeper or an earlier release |
+//! | invalid | that znode is unreadable, or was changed under *another leader*: Apache ZooKeeper |
 //! | conflict | this member's configuration cannot take a setting of the policy |
 //! | access rules | the policy's users, and its settings that decide who has access |
 //! | closed | only administrators (any `super` identity) are admitted, because the member cannot apply the policy's access rules |
@@ -22,7 +22,7 @@ use crate::clients::handle::close_cause::{ADMINISTRATORS_ONLY, PASSWORD_CHANGED}
 use crate::clients::sessions::passwords::{MemberSupport, PasswordSetting, has_secret_password};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use zooid_config::{MemberConfig, MemberSources, Policy, PolicyConflict};
 use zooid_tree::Tree;
@@ -33,8 +33,6 @@ pub struct PolicyState {
     /// Locked after the tree, and before the connections.
     inner: Mutex<Inner>,
     is_closed: AtomicBool,
-    /// The version of `Inner::policy`, which the core reads in every turn.
-    version: AtomicI64,
     /// Is woken after each change.
     pub listener: OnceLock<Box<dyn ConnWaker>>,
 }
@@ -57,12 +55,6 @@ impl PolicyState {
     /// The last valid policy.
     pub fn current(&self) -> Arc<Policy> {
         self.inner.lock().policy.clone()
-    }
-
-    /// The version of that policy, or 0 if there is none. It takes no lock.
-    #[inline]
-    pub(crate) fn version(&self) -> i64 {
-        self.version.load(Ordering::Relaxed)
     }
 
     /// That policy, with the configuration under it. The latter is `None` in a program that cannot reload.
@@ -141,7 +133,6 @@ impl PolicyState {
     fn enforce(&self, shared: &ServerState, inner: &mut Inner, previous: Option<&Policy>) {
         // `old` keeps the settings before `apply` publishes new ones. The `Arc` is cloned so that `inner` can change below.
         let (old, policy) = (shared.settings(), &*inner.policy.clone());
-        self.version.store(policy.version, Ordering::Relaxed);
         // Without `member`, the configuration cannot change, so the server can only check that it has started with this policy.
         inner.conflict = match &mut inner.member {
             Some(member) => apply(shared, member, policy).err(),

@@ -6,7 +6,6 @@
 //!   (`is_edit`) if it came from an edit, or is the default with which `--unset` overrides a line.
 //! - An edit of a name that the policy has is *pending*, and can be undone, until that entry gets a new version.
 //! - A member's *saved version* is the policy version that its files in `dataDir` include.
-//! - *Hints* are fingerprints of lines, which only members of release 0.1.2 supply and read.
 //! - A *plan* is a member's reply when a command asks it to validate a change.
 //! - The policy's *secret* is a random key. A *redacted* policy comes from a snapshot that was exported without secrets.
 
@@ -29,7 +28,7 @@ pub(crate) struct PolicyChange {
     edits: ChangeSet,
     /// The names that stand for the operator's lines.
     edited: BTreeSet<String>,
-    /// What the members have replied, for their saved versions and their hints.
+    /// What the members have replied, for their saved versions.
     plans: Vec<PolicyPlan>,
     /// The new rules by path. A path without rules is removed.
     subtree_acls: BTreeMap<String, SubtreeAcl>,
@@ -42,7 +41,7 @@ pub(crate) enum CommitResult {
     Done(i64),
     /// Another change has come first.
     Conflict,
-    /// The leader runs Java or an earlier release.
+    /// The leader runs Java.
     Unsupported,
 }
 
@@ -157,14 +156,6 @@ impl PolicyChange {
         new.subtree_acls.extend(self.subtree_acls.clone());
         // A path without rules has no entry.
         (new.subtree_acls).retain(|_, rules| *rules != SubtreeAcl::default());
-        // Release 0.1.2 saves the policy by rewriting lines of `zoo.cfg`, and needs the hints in the entry to do so.
-        for (name, entry) in &mut new.settings {
-            let hints = self
-                .plans
-                .iter()
-                .filter_map(|plan| plan.hints_for_0_1_2.get(name));
-            entry.hints_for_0_1_2.extend(hints.flatten());
-        }
         new
     }
 

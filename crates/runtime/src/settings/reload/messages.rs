@@ -97,9 +97,9 @@ pub struct Plan {
     pub members: Vec<i64>,
     /// Differs if the configuration has changed since the plan was made.
     pub fingerprint: String,
-    /// `None` from a release that ignores the policy.
+    /// Its part about the policy.
     #[serde(default)]
-    pub policy: Option<PolicyPlan>,
+    pub policy: PolicyPlan,
 }
 
 /// What a member contributes to a change of the policy.
@@ -108,20 +108,14 @@ pub struct Plan {
 pub struct PolicyPlan {
     /// Whether it can submit the change.
     pub is_serving: bool,
-    /// Whether it runs release 0.1.2, and waits for another member to confirm the policy.
-    pub is_unconfirmed: bool,
     /// The version that its files include. After a restore, that can be ahead of the policy.
     pub saved_version: i64,
     /// Whether the first user must also enable the scheme.
     pub enables_sasl: bool,
-    /// What a member that runs release 0.1.2 needs in the policy to change a line of its `zoo.cfg`, by key.
-    #[serde(rename = "replaced")]
-    pub hints_for_0_1_2: BTreeMap<String, BTreeSet<i64>>,
     /// The keys to unset that only its configuration sets.
     pub only_in_file: BTreeSet<String>,
-    /// The keys to unset whose line a default can replace, or has replaced. `None` from a release without
-    /// the private fields of [`Edits`], which it would refuse.
-    pub defaults: Option<BTreeMap<String, String>>,
+    /// The keys to unset whose line a default can replace, or has replaced.
+    pub defaults: BTreeMap<String, String>,
     /// The value and the source of each reloadable setting afterwards, by key.
     pub sources: BTreeMap<String, (String, String)>,
 }

@@ -162,7 +162,7 @@ fn user_sources(
 
 /// Returns a fingerprint for each changed setting, and one under [`USERS`] for all changed users together.
 ///
-/// Members of release 0.1.2 compare these with their own, so their input must not change.
+/// Members of the previous release compare these with their own, so their input must not change.
 fn fingerprints_of(changes: &ChangeSet, policy: &Policy) -> BTreeMap<String, u32> {
     let mut fingerprints = BTreeMap::new();
     for (key, value) in &changes.settings {
@@ -213,7 +213,7 @@ fn login_rules(running: &MemberConfig, policy: &Policy) -> BTreeMap<String, Stri
         ("administrators", list(administrators.collect())),
     ];
     let mut rules = BTreeMap::from(rules.map(|(name, value)| (name.to_owned(), value)));
-    // Release 0.1.2 lacks this setting. It is listed only when it is on, so that such members otherwise get the same fingerprint.
+    // It is listed only when it is on, as in the fingerprints of the previous release.
     if config.secret_passwords == Some(true) {
         rules.insert(SECRET_PASSWORDS_KEY.to_owned(), "true".to_owned());
     }

@@ -114,7 +114,7 @@ impl ReloadRequest<'_> {
                 .collect(),
             warnings: Vec::new(),
             settings,
-            policy: Some(self.policy_plan(&input.sources, &next, &keys)),
+            policy: self.policy_plan(&input.sources, &next, &keys),
         };
         // The warnings are added last, because `side_effects` reads the plan.
         plan.warnings = [
@@ -205,9 +205,7 @@ impl ReloadRequest<'_> {
             // Here, a setting's source is where its value comes from, such as a line or the policy.
             sources: next.describe_settings(policy),
             only_in_file,
-            defaults: Some(defaults),
-            // Only a member that runs 0.1.2 sets the other fields.
-            ..PolicyPlan::default()
+            defaults,
         }
     }
 
