@@ -49,7 +49,7 @@ pub struct ConnHandle {
     /// Whether the client connected to the TLS-only port.
     pub is_secure: bool,
     has_socket: bool,
-    output: Mutex<Output>,
+    mailbox: Mutex<Mailbox>,
     /// Whether the mailbox has content. It spares the read path the lock.
     pending: AtomicBool,
     /// See [`ConnHandle::is_fenced`].
@@ -99,13 +99,8 @@ pub struct Mailbox {
     pub refused: bool,
     /// Whether the connection ends, and how.
     pub close: Option<CloseMode>,
-}
-
-/// A mailbox with the events that it shares with others. `Mailbox` is released, and cannot grow.
-#[derive(Default)]
-struct Output {
-    mailbox: Mailbox,
-    shared: Vec<QueuedEvents>,
+    /// The events that it shares with other mailboxes.
+    pub(crate) shared: Vec<QueuedEvents>,
     /// The size of `shared`. It counts toward the connection's limit, but not toward its address's.
     shared_bytes: usize,
     /// The size of the collected events that the connection is still sending.
@@ -328,7 +323,7 @@ impl ConnHandle {
             since_ms,
             is_secure: false,
             has_socket: false,
-            output: Mutex::default(),
+            mailbox: Mutex::default(),
             pending: AtomicBool::new(false),
             fenced: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
@@ -467,8 +462,7 @@ impl ConnHandle {
 
     #[inline]
     fn post_with(&self, events: Option<EventCursor>, update: impl FnOnce(&mut Mailbox)) -> bool {
-        let output = &mut *self.output.lock();
-        let mailbox = &mut output.mailbox;
+        let mailbox = &mut *self.mailbox.lock();
         let before = mailbox.frames.len();
         let events_before = mailbox.event_bytes;
         let is_over = mailbox.close.is_some();
@@ -485,14 +479,14 @@ impl ConnHandle {
         let mut added = more;
         if let Some(cursor) = events.filter(|_| !is_over) {
             added += cursor.bytes as i64;
-            output.shared_bytes += cursor.bytes;
-            output.shared.push(QueuedEvents {
+            mailbox.shared_bytes += cursor.bytes;
+            mailbox.shared.push(QueuedEvents {
                 offset: bytes,
                 earlier_event_bytes: mailbox.event_bytes,
                 cursor,
             });
         }
-        let waiting = bytes + output.shared_bytes;
+        let waiting = bytes + mailbox.shared_bytes;
         let is_caught_up = self.caught_up.load(Ordering::Relaxed);
         let reached = self
             .account
@@ -504,7 +498,7 @@ impl ConnHandle {
         // more. This overrides an earlier request to flush.
         if reached.is_some() || mailbox.close == Some(CloseMode::Overflow) {
             self.release(bytes);
-            (output.shared, output.shared_bytes) = (Vec::new(), 0);
+            (mailbox.shared, mailbox.shared_bytes) = (Vec::new(), 0);
             mailbox.frames = Vec::new();
             mailbox.event_bytes = 0;
             mailbox.close = Some(CloseMode::Overflow);
@@ -532,13 +526,13 @@ impl ConnHandle {
 
     /// The unsent bytes in the mailbox. The driver polls this while the client is not reading.
     pub fn waiting(&self) -> usize {
-        let output = self.output.lock();
-        output.mailbox.frames.len() + output.shared_bytes + output.burst_bytes
+        let mailbox = self.mailbox.lock();
+        mailbox.frames.len() + mailbox.shared_bytes + mailbox.burst_bytes
     }
 
     /// Records that the connection has sent the shared events that it collected.
     pub(crate) fn end_burst(&self) {
-        self.output.lock().burst_bytes = 0;
+        self.mailbox.lock().burst_bytes = 0;
     }
 
     /// Whether the mailbox holds no reply and no close.
@@ -555,7 +549,7 @@ impl ConnHandle {
         if !self.has_pending_output() {
             return 0;
         }
-        let mailbox = &self.output.lock().mailbox;
+        let mailbox = self.mailbox.lock();
         let answers = mailbox.answered.parts().map(<[CompletedRequest]>::len);
         answers.iter().sum::<usize>() as u64
     }
@@ -565,7 +559,7 @@ impl ConnHandle {
     pub fn ends_now(&self) -> bool {
         self.pending.load(Ordering::Acquire)
             && matches!(
-                self.output.lock().mailbox.close,
+                self.mailbox.lock().close,
                 Some(CloseMode::Now | CloseMode::Overflow)
             )
     }
@@ -602,21 +596,21 @@ impl ConnHandle {
 
     /// Inspects the mailbox without emptying it.
     pub(crate) fn peek<T>(&self, inspect: impl FnOnce(&Mailbox) -> T) -> T {
-        inspect(&self.output.lock().mailbox)
+        inspect(&self.mailbox.lock())
     }
 
     /// Empties the mailbox.
-    pub(crate) fn collect(&self) -> Option<(Mailbox, Vec<QueuedEvents>)> {
+    pub(crate) fn collect(&self) -> Option<Mailbox> {
         if !self.pending.load(Ordering::Acquire) {
             return None;
         }
-        let mut output = self.output.lock();
+        let mut mailbox = self.mailbox.lock();
         // Cleared under the lock, so a concurrent post is either taken here or triggers a wake-up.
         self.pending.store(false, Ordering::Relaxed);
-        let taken = std::mem::take(&mut *output);
-        self.release(taken.mailbox.frames.len());
-        output.burst_bytes = taken.shared_bytes;
-        Some((taken.mailbox, taken.shared))
+        let taken = std::mem::take(&mut *mailbox);
+        self.release(taken.frames.len());
+        mailbox.burst_bytes = taken.shared_bytes;
+        Some(taken)
     }
 
     /// Identifies the hash with which a client has logged in through SASL, or is 0.
@@ -633,7 +627,7 @@ impl ConnHandle {
 impl Drop for ConnHandle {
     fn drop(&mut self) {
         // Output that was never collected is still charged to the shared budget.
-        let left = self.output.get_mut().mailbox.frames.len();
+        let left = self.mailbox.get_mut().frames.len();
         self.release(left);
     }
 }
@@ -658,7 +652,7 @@ mod tests {
         let link = link();
         assert!(link.post(|mailbox| mailbox.events += 1));
         assert!(!link.post(|mailbox| mailbox.events += 1));
-        assert_eq!(link.collect().unwrap().0.events, 2);
+        assert_eq!(link.collect().unwrap().events, 2);
         assert!(link.post(|mailbox| mailbox.events += 1));
         assert!(link.post(|mailbox| mailbox.close = Some(CloseMode::Now)));
     }
@@ -684,7 +678,7 @@ mod tests {
         budget.fetch_add(limit, Ordering::Relaxed);
         assert_eq!(budget.load(Ordering::Relaxed), limit - 2000);
         assert_eq!((reading.waiting(), stalled.waiting()), (2000, 0));
-        assert_eq!(reading.collect().unwrap().0.frames.len(), 2000);
+        assert_eq!(reading.collect().unwrap().frames.len(), 2000);
         assert_eq!(budget.load(Ordering::Relaxed), limit);
         post(&reading, 30);
         drop(reading);
@@ -747,7 +741,7 @@ mod tests {
             assert!(link.ends_now());
         }
         assert_eq!(link.exceeded_limit().unwrap().key, "waitingBytes.session");
-        let left = link.collect().unwrap().0;
+        let left = link.collect().unwrap();
         assert_eq!(left.close, Some(CloseMode::Overflow));
         assert_eq!(left.frames.capacity(), 0);
     }
@@ -758,7 +752,7 @@ mod tests {
         link.post(|mailbox| mailbox.frames.push(1));
         link.close(CloseMode::Flush);
         link.post(|mailbox| mailbox.frames.push(2));
-        assert_eq!(link.collect().unwrap().0.frames, [1]);
+        assert_eq!(link.collect().unwrap().frames, [1]);
     }
 
     #[test]

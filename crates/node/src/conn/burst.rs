@@ -25,7 +25,7 @@ pub(super) struct Burst {
 impl Conn {
     /// Takes over the mailbox's output and its orderly close.
     #[cold]
-    pub(super) fn begin_burst(&mut self, mailbox: &mut Mailbox, shared: Vec<QueuedEvents>) {
+    pub(super) fn begin_burst(&mut self, mailbox: &mut Mailbox) {
         let (frames, event_bytes) = (take(&mut mailbox.frames), take(&mut mailbox.event_bytes));
         let closes = mailbox
             .close
@@ -36,7 +36,7 @@ impl Conn {
                 _charge: MemoryCharge::new(&self.shared.waiting_room, frames.len()),
                 frames,
                 event_bytes,
-                shared: shared.into(),
+                shared: take(&mut mailbox.shared).into(),
                 sent: (0, 0),
                 is_continued: false,
                 closes,

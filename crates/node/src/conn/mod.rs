@@ -532,12 +532,12 @@ impl Conn {
     }
 
     fn empty_mailbox(&mut self, batch: &mut ReceiveContext<'_>) -> Option<DriverAction> {
-        let (mut mailbox, shared_events) = self.link.collect()?;
+        let mut mailbox = self.link.collect()?;
         if let Some(close) = self.check_access(batch) {
             return Some(close);
         }
-        if !shared_events.is_empty() {
-            self.begin_burst(&mut mailbox, shared_events);
+        if !mailbox.shared.is_empty() {
+            self.begin_burst(&mut mailbox);
         }
         let (now, out) = (batch.now, &mut *batch.out);
         // The handshake response must precede any reply or event in the same mailbox.
