@@ -84,5 +84,7 @@ pub use sections::stored_membership::{
 pub use sections::tls::{ClientAuth, ClientsTls, MembersTls, StoreConfig, TlsConfig};
 pub use syntax::input::{BYTE_ORDER_MARK, encoding_problem};
 pub use zooid_proto::Compression;
-pub use zooid_proto::members::{ClientAddress, Member, MemberAddress, Membership, Role};
+pub use zooid_proto::members::{
+    ClientAddress, ClientAddresses, Member, MemberAddress, Membership, Role,
+};
 pub use zooid_proto::properties;

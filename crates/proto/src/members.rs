@@ -40,9 +40,8 @@ pub struct Member {
     pub addresses: Vec<MemberAddress>,
     /// Whether the member votes.
     pub role: Role,
-    /// The client part of the line. Read it with [`Member::plaintext_client`] and
-    /// [`Member::secure_client`].
-    pub client: Option<ClientAddress>,
+    /// The client part of the line.
+    pub client: Option<ClientAddresses>,
     /// Whether the client address comes from the static file. If so, formatting omits it.
     pub client_is_static: bool,
 }
@@ -58,11 +57,16 @@ pub struct MemberAddress {
     pub election_port: u16,
 }
 
+/// The client part of a member's line. It has at least one address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientAddresses {
+    /// The address of the client port.
+    pub plaintext: Option<ClientAddress>,
+    /// The address of the TLS port, which a line of ZooKeeper 3.10 can add.
+    pub secure: Option<ClientAddress>,
+}
+
 /// A member's address for client connections.
-///
-/// A line of ZooKeeper 3.10 can add a TLS address, for which no released type has a field. Such a
-/// pair has `PLAINTEXT_ADDRESS;TLS_HOST` in `host`, which never resolves, and the TLS port in
-/// `port`. [`ClientAddress::plaintext`] and [`ClientAddress::secure`] separate them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientAddress {
     /// Host name or address, IPv6 without brackets; `0.0.0.0` where the line names none.
@@ -276,8 +280,8 @@ impl Member {
         let servers = java::split(halves.first().ok_or_else(form)?, '|');
         let client = match halves[..] {
             [_] => None,
-            [_, client] => Some(client_address(client)?),
-            [_, plaintext, secure] => Some(ClientAddress::parse_pair(plaintext, secure)?),
+            [_, client] => Some(client_address(client)?.into()),
+            [_, plaintext, secure] => Some(ClientAddresses::parse_pair(plaintext, secure)?),
             _ => return Err(form()),
         };
         if servers.len() > 1 && !multi {
@@ -329,49 +333,41 @@ impl Member {
 
     /// Returns the plaintext client address of the line.
     pub fn plaintext_client(&self) -> Option<ClientAddress> {
-        self.client.as_ref()?.plaintext()
+        self.client.as_ref()?.plaintext.clone()
     }
 
     /// Returns the TLS client address of the line.
     pub fn secure_client(&self) -> Option<ClientAddress> {
-        self.client.as_ref()?.secure()
+        self.client.as_ref()?.secure.clone()
     }
 }
 
-impl ClientAddress {
-    fn parse_pair(plaintext: &str, secure: &str) -> Result<ClientAddress, String> {
-        let plaintext = match plaintext {
-            "" => String::new(),
-            text => client_address(text)?.text(),
-        };
-        let ClientAddress { host, port } = client_address(secure)?;
-        let host = format!("{plaintext};{host}");
-        Ok(ClientAddress { host, port })
-    }
-
-    /// Returns the plaintext address, unless there is only a TLS address.
-    pub fn plaintext(&self) -> Option<ClientAddress> {
-        match self.host.split_once(';') {
-            Some((plaintext, _)) => client_address(plaintext).ok(),
-            None => Some(self.clone()),
-        }
-    }
-
-    /// Returns the TLS address, if there is one.
-    pub fn secure(&self) -> Option<ClientAddress> {
-        let (_, host) = self.host.split_once(';')?;
-        Some(ClientAddress {
-            host: host.to_owned(),
-            port: self.port,
+impl ClientAddresses {
+    fn parse_pair(plaintext: &str, secure: &str) -> Result<ClientAddresses, String> {
+        let plaintext = (!plaintext.is_empty()).then(|| client_address(plaintext));
+        Ok(ClientAddresses {
+            plaintext: plaintext.transpose()?,
+            secure: Some(client_address(secure)?),
         })
     }
 
     /// Formats the client part of a line as Java does.
     fn text(&self) -> String {
-        let (plaintext, host) = self
-            .host
-            .split_at(self.host.find(';').map_or(0, |at| at + 1));
-        format!("{plaintext}{}:{}", bracketed(&canonical(host)), self.port)
+        let text = |it: &ClientAddress| format!("{}:{}", bracketed(&canonical(&it.host)), it.port);
+        let plaintext = self.plaintext.as_ref().map(text).unwrap_or_default();
+        match &self.secure {
+            Some(secure) => format!("{plaintext};{}", text(secure)),
+            None => plaintext,
+        }
+    }
+}
+
+impl From<ClientAddress> for ClientAddresses {
+    fn from(plaintext: ClientAddress) -> ClientAddresses {
+        ClientAddresses {
+            plaintext: Some(plaintext),
+            secure: None,
+        }
     }
 }
 
@@ -419,7 +415,7 @@ impl fmt::Display for Membership {
 impl Member {
     /// Returns whether both members have the same server ID, addresses and role.
     pub fn is_same(&self, other: &Member) -> bool {
-        let client = |member: &Member| member.client.as_ref().map(ClientAddress::text);
+        let client = |member: &Member| member.client.as_ref().map(ClientAddresses::text);
         self.id == other.id
             && self.role == other.role
             && self.has_addresses_of(other)

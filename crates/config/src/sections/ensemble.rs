@@ -179,7 +179,7 @@ impl MembershipConfig {
     fn apply_member_client_address(&mut self, v: &mut Values) {
         if let Some(own) = &v.joins {
             // A joining server's settings determine its ports, and its member entry follows them.
-            let port = own.client.as_ref().map(|client| client.port);
+            let port = own.plaintext_client().map(|client| client.port);
             self.client_port = self.client_port.or(port);
             return;
         }

@@ -32,7 +32,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::{JoinHandle, yield_now};
-use zooid_config::ClientAddress;
+use zooid_config::{ClientAddress, ClientAddresses};
 use zooid_node::account::ExceededLimit;
 use zooid_node::auth::certified;
 use zooid_node::conn::{ConnFlow, FlowAction};
@@ -61,7 +61,7 @@ pub struct ClientListeners {
     /// `clientPort`.
     pub client: Listener,
     /// The client part of this server's line after a membership change.
-    pub moved: UnboundedReceiver<ClientAddress>,
+    pub moved: UnboundedReceiver<ClientAddresses>,
     /// `secureClientPort`.
     pub secure: Listener,
 }

@@ -2,7 +2,7 @@
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
-use zooid_config::{ClientAddress, Config, Member};
+use zooid_config::{ClientAddress, ClientAddresses, Config, Member};
 
 use crate::net::listen::normalise_host;
 
@@ -14,7 +14,7 @@ type MoveSender = UnboundedSender<PortMove>;
 /// Passes each change of the line's client part to the ports that it affects.
 pub(super) async fn dispatch(
     config: &Config,
-    mut lines: UnboundedReceiver<ClientAddress>,
+    mut lines: UnboundedReceiver<ClientAddresses>,
     move_client: MoveSender,
     move_secure: MoveSender,
 ) {
@@ -32,11 +32,11 @@ pub(super) async fn dispatch(
         .map(|tls| ClientPort::new(tls.address.as_deref(), tls.port, listed, move_secure));
     while let Some(line) = lines.recv().await {
         // A port closes first, because the other one may take over its number.
-        if let (Some(port), None) = (&mut secure, line.secure()) {
+        if let (Some(port), None) = (&mut secure, &line.secure) {
             port.follow(None).await;
         }
-        client.follow(line.plaintext()).await;
-        match (&mut secure, line.secure()) {
+        client.follow(line.plaintext).await;
+        match (&mut secure, line.secure) {
             (Some(port), listed) => port.follow(listed).await,
             (None, Some(listed)) => tracing::error!(
                 port = listed.port,

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::AbortHandle;
-use zooid_config::{ClientAddress, EnsembleConfig, Membership, Role};
+use zooid_config::{ClientAddresses, EnsembleConfig, Membership, Role};
 use zooid_zab::{Port, Sid};
 
 /// The interval between bind attempts, as in Java.
@@ -28,8 +28,8 @@ pub struct MemberListeners {
     membership: Membership,
     is_leading: bool,
     /// The client address according to the membership.
-    client: ClientAddress,
-    moves: UnboundedSender<ClientAddress>,
+    client: ClientAddresses,
+    moves: UnboundedSender<ClientAddresses>,
 }
 
 /// Member ports that are bound but reset connections until [`MemberListeners::open`].
@@ -89,8 +89,8 @@ impl MemberListeners {
         membership: &Membership,
         ensemble: &EnsembleConfig,
         net: PeerNetwork,
-        client: ClientAddress,
-        moves: UnboundedSender<ClientAddress>,
+        client: ClientAddresses,
+        moves: UnboundedSender<ClientAddresses>,
         mut bound: BoundPorts,
     ) -> MemberListeners {
         let mut ports = MemberListeners {
@@ -356,10 +356,10 @@ mod tests {
             reachability: None,
             several: Arc::default(),
         };
-        let client = ClientAddress {
+        let client = ClientAddresses::from(zooid_config::ClientAddress {
             host: "0.0.0.0".into(),
             port: 0,
-        };
+        });
         let ensemble = config.ensemble.unwrap();
         let members = config.membership.unwrap();
         let moves = unbounded_channel().0;

@@ -30,7 +30,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use zooid_backup::lineage::Lineage;
-use zooid_config::{ClientAddress, EnsembleConfig, MetricsProvider, configured_membership};
+use zooid_config::{
+    ClientAddress, ClientAddresses, EnsembleConfig, MetricsProvider, configured_membership,
+};
 use zooid_node::capacity::Level;
 use zooid_node::disk::{Disk, load_epochs};
 use zooid_node::log::{Log, SnapshotPolicy};
@@ -229,7 +231,7 @@ struct MemberDependencies {
     tail: CommittedLogTail,
     has_lost_data: bool,
     bound: BoundPorts,
-    moves: UnboundedSender<ClientAddress>,
+    moves: UnboundedSender<ClientAddresses>,
     inbox: UnboundedSender<MemberInput>,
     inputs: UnboundedReceiver<MemberInput>,
     resumed: oneshot::Receiver<()>,
@@ -298,8 +300,8 @@ impl CoreDependencies<'_> {
             .get(&member.sid)
             .and_then(|own| own.client.clone());
         let client = listed
-            .filter(|listed| listed.secure().is_some())
-            .unwrap_or(client);
+            .filter(|listed| listed.secure.is_some())
+            .unwrap_or(client.into());
         let configured = (config.file.as_deref())
             .and_then(|file| crate::ensemble::config_files::configured_members(file, &**files));
         if let Some(configured) = configured {

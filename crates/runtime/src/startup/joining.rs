@@ -13,7 +13,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use zooid_config::{Member, Membership, Role};
-use zooid_health::Version;
 use zooid_proto::OpCode;
 use zooid_proto::client::ReconfigRequest;
 use zooid_zab::ZabState;
@@ -264,7 +263,7 @@ fn must_join(members: &Membership, own: &Member) -> bool {
 }
 
 fn client_port(member: &Member) -> Option<u16> {
-    member.client.as_ref().map(|client| client.port)
+    member.plaintext_client().map(|client| client.port)
 }
 
 fn read_id(file: &Path) -> Option<i64> {
