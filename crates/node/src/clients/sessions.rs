@@ -736,7 +736,7 @@ mod tests {
         assert!(refused.is_err() && rightful.collect().is_none() && woken.is_empty());
         let attached = sessions.attach(id, &password(id), 400, &link(3), now, &mut woken);
         assert!(attached.is_ok());
-        assert_eq!(rightful.collect().unwrap().0.close, Some(CloseMode::Now));
+        assert_eq!(rightful.collect().unwrap().close, Some(CloseMode::Now));
         assert!(woken.len() == 1 && Arc::ptr_eq(&woken[0], &rightful));
     }
 }
