@@ -235,8 +235,8 @@ pub const HIDDEN_BACKUP_ERROR: &str = "ask as an administrator, or see its log";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::ServerImplementation;
-    use crate::testing::{change, ensemble, set_metric};
+
+    use crate::testing::ensemble;
 
     #[test]
     fn the_most_recent_report_counts() {

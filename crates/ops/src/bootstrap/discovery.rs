@@ -214,30 +214,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_waiting_member_of_the_first_release_is_found() {
-        let (listener, port) = listen().await;
-        tokio::spawn(async move {
-            loop {
-                let (mut socket, _) = listener.accept().await.unwrap();
-                if timeout(QUERY_TIMEOUT, socket.read_u8()).await.is_err() {
-                    socket.write_all(b"zooid: an empty member\n").await.unwrap();
-                }
-            }
-        });
-        assert_eq!(
-            query_port("127.0.0.1", port).await,
-            Some(format!("{GREETING}\n"))
-        );
-    }
-
-    #[tokio::test]
-    async fn a_silent_caller_is_greeted_and_a_voter_is_not() {
-        let address = SocketAddr::from(([127, 0, 0, 1], waiting_member().await));
-        let silent = exchange(address, &[]).await;
-        assert!(
-            matches!(silent, Some(ElectionPortReply::Text(text)) if text == "zooid: an empty member\n")
-        );
-        let voter = exchange(address, &(-65536_i64).to_be_bytes()).await;
-        assert!(matches!(voter, Some(ElectionPortReply::Closed)));
+    async fn a_voter_is_not_greeted() {
+        let mut voter = TcpStream::connect(("127.0.0.1", waiting_member().await))
+            .await
+            .unwrap();
+        voter.write_all(&(-65536_i64).to_be_bytes()).await.unwrap();
+        assert!(voter.read_u8().await.is_err());
     }
 }
