@@ -275,7 +275,7 @@ impl Server {
     pub fn check(&mut self) {
         let mismatches = self.shared.digest_mismatches.load(Ordering::Relaxed);
         assert_eq!(mismatches, 0, "the tree differs from what was predicted");
-        let mut replayed = Tree::new(tree_options(self.shared.settings()));
+        let mut replayed = Tree::new(tree_options(&self.shared.settings()));
         for append in &self.log {
             let entry = LogEntry::decode(&append.payload).expect("what was logged can be read");
             assert_eq!(entry.header.zxid, append.zxid);

@@ -194,6 +194,7 @@ pub(super) const LAYERS: &[Layer] = &[
 
 /// The libraries that pure crates may use. None of them makes system calls.
 const PURE_LIBRARIES: &[&str] = &[
+    "arc-swap",
     "base64",
     "bytes",
     "cityhash-rs",

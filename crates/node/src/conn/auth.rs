@@ -50,7 +50,7 @@ impl Conn {
         let settings = batch.shared.settings();
         let name = packet.scheme.as_deref().unwrap_or_default();
         let credentials = packet.auth.as_deref();
-        let scheme = Scheme::by_name(settings, name);
+        let scheme = Scheme::by_name(&settings, name);
         if matches!(scheme, Some(Scheme::Digest))
             && credentials.is_some_and(|it| !it.contains(&b':'))
         {
@@ -85,11 +85,11 @@ impl Conn {
                 return FrameResult::End(DriverAction::Prove);
             }
             Some(Scheme::Digest | Scheme::Ip | Scheme::Sasl) => {
-                auth::authenticate(settings, &packet, self.link.peer.ip())
+                auth::authenticate(&settings, &packet, self.link.peer.ip())
             }
             None => None,
         };
-        let added = ids.ok_or_else(|| refusal(settings, name));
+        let added = ids.ok_or_else(|| refusal(&settings, name));
         self.answer_auth(xid, added, batch)
     }
 
@@ -140,7 +140,7 @@ impl Conn {
     /// next address.
     fn check_ensemble_name(&self, name: &[u8]) -> Result<(), CloseReason> {
         let events = &self.shared.stats.events;
-        match EnsembleMatch::of(self.shared.settings(), name) {
+        match EnsembleMatch::of(&self.shared.settings(), name) {
             EnsembleMatch::Nothing => count(&events.ensemble_auth_skipped),
             EnsembleMatch::This => count(&events.ensemble_auth_succeeded),
             EnsembleMatch::Other => {

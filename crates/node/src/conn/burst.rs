@@ -80,7 +80,7 @@ impl Conn {
                 .then_some(DriverAction::Close(CloseReason::Flush));
         };
         let (stats, before) = (&self.shared.stats, batch.out.len());
-        let events = cursor.write(self.shared.settings(), OUTPUT_FLUSH_BYTES, batch.out);
+        let events = cursor.write(&self.settings, OUTPUT_FLUSH_BYTES, batch.out);
         let bytes = batch.out.len() - before;
         self.event_bytes += bytes;
         stats

@@ -165,10 +165,12 @@ impl Conn {
     ) -> Option<bool> {
         let path = get_data(body)?.path?;
         let data = match &*path {
-            RULE_LIST => {
-                encode_rule_list(&self.shared.subtree_acls, self.shared.settings(), &self.ids)
-                    .into()
-            }
+            RULE_LIST => encode_rule_list(
+                &self.shared.subtree_acls,
+                &self.shared.settings(),
+                &self.ids,
+            )
+            .into(),
             path => keeper::virtual_node(&self.shared, self.max_frame_bytes(), path)?,
         };
         let response = GetDataResponse {

@@ -29,7 +29,7 @@ impl Conn {
     pub(super) fn max_frame_bytes(&self) -> i32 {
         match self.dialect {
             Dialect::Keeper => keeper::max_request_bytes(&self.shared, &self.link),
-            _ => self.shared.settings().max_frame_bytes,
+            _ => self.settings.max_frame_bytes,
         }
     }
 }

@@ -43,6 +43,7 @@ use crate::clients::sessions::Session;
 use crate::metrics::cost::Cost;
 use crate::metrics::hottest::Sampler;
 use crate::metrics::operations::TrafficAccumulator;
+use crate::state::live_config::CachedSettings;
 use crate::state::shared::ServerState;
 use crate::time::ClockReading;
 use parking_lot::RwLockReadGuard;
@@ -176,6 +177,8 @@ pub enum CloseReason {
 /// One client connection.
 pub struct Conn {
     shared: Arc<ServerState>,
+    /// Refreshed at the start of each batch.
+    settings: CachedSettings,
     admission: Arc<Admission>,
     link: Arc<ConnHandle>,
     state: State,
@@ -307,6 +310,7 @@ impl Conn {
             pacing: Pacing::default(),
             ranked: sampled::RankedTotals::default(),
             admission: Admission::new(shared.clone()),
+            settings: CachedSettings::load(&shared.live_config),
             shared,
             link,
             state: State::Handshake,
@@ -415,10 +419,11 @@ impl Conn {
         };
         let mut frames = 0;
         let shared = self.shared.clone();
+        let settings = self.settings.refresh(&shared.live_config).clone();
         let mut batch = ReceiveContext {
             now,
             shared: &shared,
-            settings: shared.settings(),
+            settings: &settings,
             out,
             submit,
             woken: Vec::new(),

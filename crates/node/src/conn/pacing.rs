@@ -299,7 +299,7 @@ impl Conn {
             .is_some_and(|it| it == self.shared.scheduler.write_tickets());
         // A failed write has no opcode here. It, a `sync` or a local session may need no commit.
         let is_commit = match OpCode::from_i32(first.op) {
-            _ if first.op == SESSION_OPENED => !self.shared.settings().local_sessions,
+            _ if first.op == SESSION_OPENED => !self.settings.local_sessions,
             Some(OpCode::CloseSession | OpCode::Sync) | None => false,
             Some(op) => op.class() == OpClass::Write,
         };

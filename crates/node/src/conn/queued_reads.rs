@@ -75,7 +75,7 @@ impl Conn {
         let limits = self.link.account().limits();
         let bytes = limits.session_bytes.get().min(limits.address_bytes.get());
         let spare_bytes = bytes.saturating_sub(GUARANTEED_UNSENT_BYTES as u64);
-        let node_bytes = u64::from(self.shared.settings().max_frame_bytes.max(1).unsigned_abs());
+        let node_bytes = u64::from(self.settings.max_frame_bytes.max(1).unsigned_abs());
         (spare_bytes / node_bytes).min(MAX_QUEUED_READS as u64) as usize
     }
 

@@ -48,10 +48,7 @@ impl Conn {
         let op = OpCode::from_i32(header.op).filter(|op| *op != OpCode::DeleteContainer);
         let is_keeper = self.dialect == Dialect::Keeper;
         let is_bulk_read = is_keeper && op == Some(OpCode::MultiRead);
-        if is_keeper
-            && !is_bulk_read
-            && frame.len() > batch.shared.settings().max_frame_bytes as usize
-        {
+        if is_keeper && !is_bulk_read && frame.len() > batch.settings.max_frame_bytes as usize {
             return self.reject_oversized(&header, frame.len(), batch);
         }
         match op {

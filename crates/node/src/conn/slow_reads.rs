@@ -38,7 +38,7 @@ impl Conn {
             return;
         }
         let reads = std::mem::take(&mut self.answered);
-        let threshold_ms = self.shared.settings().slow_request_ms;
+        let threshold_ms = self.settings.slow_request_ms;
         if threshold_ms > 0 {
             let now_ms = now_ms();
             let ms = now_ms - reads.waited_since_ms.unwrap_or(begun.mono_ms);

@@ -114,12 +114,12 @@ impl Submission {
     pub fn open(shared: &Arc<ServerState>, link: Arc<ConnHandle>, times: (i32, i64)) -> Self {
         let (permit, _) =
             Admission::new(shared.clone()).acquire(RequestSize::HANDSHAKE, Cost::ZERO);
-        Submission::handshake(link, None, times, shared.settings(), permit)
+        Submission::handshake(link, None, times, &shared.settings(), permit)
     }
 
     /// A write, for a simulation without connections.
     pub fn write(shared: &Arc<ServerState>, request: WriteRequest) -> Self {
-        let size = RequestSize::of_request(shared.settings(), &request.body);
+        let size = RequestSize::of_request(&shared.settings(), &request.body);
         let (permit, _) = Admission::new(shared.clone()).acquire(size, Cost::ZERO);
         Submission::new(RequestKind::of(request.op), Box::new(request), permit)
     }
@@ -158,7 +158,7 @@ impl Conn {
         session: Arc<Session>,
         now: ClockReading,
     ) -> Submission {
-        let size = RequestSize::of_request(self.shared.settings(), &[]);
+        let size = RequestSize::of_request(&self.shared.settings(), &[]);
         let request =
             WriteRequest::without_body(self.link.clone(), session, (op, xid), now.mono_ms);
         Submission::new(kind, request, self.admit(0, size, Cost::ZERO))

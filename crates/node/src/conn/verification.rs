@@ -89,7 +89,7 @@ impl AuthRequest {
                     auth: Some(text.into()),
                 };
                 let unspecified = [0, 0, 0, 0].into();
-                let ids = auth::authenticate(self.shared.settings(), &packet, unspecified);
+                let ids = auth::authenticate(&self.shared.settings(), &packet, unspecified);
                 AuthOutcome::Password(ids.unwrap_or_default())
             }
             AuthCredential::Token(token, exchange) => {

@@ -109,7 +109,7 @@ impl Leader {
 
     /// Records that the end of a session was applied.
     pub(super) fn session_ended(&mut self, pipeline: &Pipeline, session: i64) {
-        if pipeline.shared.settings().local_sessions {
+        if pipeline.settings.local_sessions {
             self.ended_sessions.insert(session);
         }
         self.proposer.deadlines.remove(session);
@@ -204,7 +204,7 @@ impl Leader {
             return self.refuse_learner(pipeline, request, ErrorCode::QuotaExceeded, now);
         }
         let tree = pipeline.shared.tree.read();
-        let settings = pipeline.shared.settings();
+        let settings = &*pipeline.settings;
         let made = match session_check {
             // This precedes all other checks. The new owner may have a request with the same xid,
             // and would take any other result for the reply to it.
@@ -231,7 +231,7 @@ impl Leader {
     }
 
     fn may_be_elsewhere(&self, pipeline: &Pipeline, session: i64) -> bool {
-        let settings = pipeline.shared.settings();
+        let settings = &*pipeline.settings;
         settings.local_sessions
             && (session >> 56) as u8 != settings.server_id
             && !self.ended_sessions.contains(session)
@@ -354,7 +354,7 @@ impl Leader {
 
     fn is_outage(&self, pipeline: &Pipeline, gap_ms: i64) -> bool {
         self.leases.is_some()
-            && gap_ms > MIN_OUTAGE_MS.max(pipeline.shared.settings().tick_time_ms.into())
+            && gap_ms > MIN_OUTAGE_MS.max(pipeline.settings.tick_time_ms.into())
             && !without(PeerSafeguard::ExpiryNeedsContact)
     }
 

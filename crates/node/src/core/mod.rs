@@ -254,7 +254,7 @@ impl ServerCore {
 
     /// The earliest time at which [`ServerCore::tick`] has work, monotonic ms.
     pub fn next_tick_ms(&self, now: ClockReading) -> i64 {
-        let tick = i64::from(self.pipeline.shared.settings().tick_time_ms.max(1));
+        let tick = i64::from(self.pipeline.settings.tick_time_ms.max(1));
         let boundary = (now.mono_ms / tick + 1) * tick;
         let sweeps = self.role.may_expire(&self.pipeline, now);
         let next_sweep_ms = self.sweeps.due_ms().filter(|_| sweeps);

@@ -26,6 +26,7 @@ use crate::metrics::hottest::Sampler;
 use crate::metrics::operations::TrafficAccumulator;
 use crate::metrics::stages::Stage;
 use crate::metrics::summary::SampleRun;
+use crate::state::live_config::CachedSettings;
 use crate::state::shared::ServerState;
 use crate::time::ClockReading;
 use crate::writes::alarms::Alarms;
@@ -44,6 +45,8 @@ const MIN_PREFETCHED: usize = 8;
 
 pub(super) struct Pipeline {
     pub shared: Arc<ServerState>,
+    /// Refreshed with the clock, and after each transaction, which can change the policy.
+    pub settings: CachedSettings,
     /// Transactions and replies in flight. They complete strictly in this order, which keeps each
     /// session's replies in request order.
     pub queue: VecDeque<QueuedOperation>,
@@ -105,6 +108,7 @@ impl Pipeline {
             sampler: shared.stats.sampler(0),
             queued_reads: QueuedReads::new(shared.stats.sampler(0), now),
             alarms: Alarms::new(shared.clone()),
+            settings: CachedSettings::load(&shared.live_config),
             shared,
             queue: VecDeque::new(),
             durable_zxid: 0,
@@ -136,7 +140,7 @@ impl Pipeline {
         let denials = RequestDenials::default();
         let check = SubtreeCheck {
             acls,
-            settings: shared.settings(),
+            settings: &self.settings,
             readable_region: &request.link.readable_region,
             ids: &request.ids,
             denials: &denials,
@@ -153,6 +157,7 @@ impl Pipeline {
     }
 
     pub(super) fn set_clock(&mut self, now: ClockReading) {
+        self.settings.refresh(&self.shared.live_config);
         self.wall_ms = now.wall_ms;
         self.slow.set_clock(now);
         self.queued_reads.set_clock(now);

@@ -32,7 +32,7 @@ impl Proposer {
         Proposer {
             prep,
             appends: Vec::new(),
-            deadlines: DeadlineChanges::new(pipeline.shared.settings(), has_fast_failover),
+            deadlines: DeadlineChanges::new(&pipeline.settings, has_fast_failover),
         }
     }
 
@@ -113,7 +113,7 @@ impl Proposer {
         if closes && request.session.is_local() {
             return pipeline.answer_in_order(UnloggedReply::CloseLocal(request));
         }
-        let wait_ms = pipeline.shared.settings().throttled_op_wait_ms;
+        let wait_ms = pipeline.settings.throttled_op_wait_ms;
         let made = if let Some(code) = refused {
             Err(code)
         } else if wait_ms > 0 && now.mono_ms - request.received_ms > wait_ms && !closes {
@@ -175,7 +175,7 @@ impl Proposer {
             alarms: pipeline.alarms.raised(),
             subtree_acls: Some(&pipeline.shared.subtree_acls),
         };
-        let settings = pipeline.shared.settings();
+        let settings = &*pipeline.settings;
         let made = (self.prep).request(settings, &tree, &requester, op, body, now);
         made.inspect_err(|code| pipeline.count_quota(*code, op, body))
     }
@@ -189,7 +189,7 @@ impl Proposer {
     ) -> LogAppend {
         self.deadlines.extend(session.id, session.timeout_ms());
         let tree = pipeline.shared.tree.read();
-        let settings = pipeline.shared.settings();
+        let settings = &*pipeline.settings;
         self.prep
             .open_session(settings, &tree, session.id, session.timeout_ms(), now)
     }
@@ -207,7 +207,7 @@ impl Proposer {
             let tree = pipeline.shared.tree.read();
             let requester = Requester::internal(session.map(|session| session.id));
             self.prep
-                .request(pipeline.shared.settings(), &tree, &requester, op, body, now)
+                .request(&pipeline.settings, &tree, &requester, op, body, now)
         };
         if let Ok(append) = made {
             self.enqueue(pipeline, append, ReplyTarget::NoClient);

@@ -131,7 +131,7 @@ impl Sweep {
                 ReapStep::Paused => return false,
                 ReapStep::End => return true,
             };
-            if !proposer.prep.may_sweep(settings, &tree, &path, wall_ms) {
+            if !proposer.prep.may_sweep(&settings, &tree, &path, wall_ms) {
                 continue;
             }
             drop(tree);

@@ -475,7 +475,7 @@ impl Disk {
         }
         // Transactions cannot be undone in memory, so the tree is rebuilt from the remaining files,
         // exactly as a restart would rebuild it.
-        let mut recovery = Recovery::new(self.shared.settings(), |_| {});
+        let mut recovery = Recovery::new(&self.shared.settings(), |_| {});
         recovery.tolerates_mismatch = RepairSafeguard::LoggedDigestsAdvisory.applies();
         recovery.continuity.timeline = self.shared.provenance.latest().unwrap_or_default().timeline;
         let options = RecoverOptions {

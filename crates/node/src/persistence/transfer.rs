@@ -324,7 +324,7 @@ mod tests {
         files.create_dirs(&dirs.snap_dir()).unwrap();
         let [damaged, intact] = [7, 1000].map(|cut| {
             let mut incoming =
-                IncomingSnapshot::spooled(shared.settings(), files.clone(), &dirs).unwrap();
+                IncomingSnapshot::spooled(&shared.settings(), files.clone(), &dirs).unwrap();
             bytes
                 .chunks(cut)
                 .for_each(|part| incoming.take(part).unwrap());

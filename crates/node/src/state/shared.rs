@@ -51,9 +51,7 @@ const WATCHES_PER_LOCK: usize = 128;
 ///
 /// The lock order is tree, watches, links, and finally a mailbox.
 pub struct ServerState {
-    /// The settings at startup. Read reloadable ones through [`ServerState::settings()`].
-    settings: Settings,
-    /// The configuration of the last reload.
+    /// The configuration in force.
     pub live_config: LiveConfig,
     /// The data tree. Only the core applies transactions to it.
     pub tree: RwLock<Tree>,
@@ -135,11 +133,9 @@ pub struct ServerState {
 }
 
 impl ServerState {
-    /// Returns the current settings.
-    #[inline]
-    pub fn settings(&self) -> &Settings {
-        let reloaded = self.live_config.get();
-        reloaded.map_or(&self.settings, |config| &config.settings)
+    /// Returns the current settings. Code that runs for each request has its own cache of them.
+    pub fn settings(&self) -> Arc<Settings> {
+        self.live_config.settings()
     }
 
     /// Creates the shared state for a recovered tree.
@@ -177,8 +173,7 @@ impl ServerState {
             leader_priority: Default::default(),
             linearizable_reads: AtomicBool::new(false),
             client_limits: Arc::new(ActiveLimits::new(&settings.client_limits)),
-            settings,
-            live_config: LiveConfig::default(),
+            live_config: LiveConfig::new(settings),
             tree: RwLock::new(tree),
             watches: Mutex::new(Watches::new()),
             sessions,

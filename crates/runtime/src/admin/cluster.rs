@@ -82,7 +82,8 @@ pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Su
 /// Adds each member's busiest paths and clients, as far as its HTTP port shows them to anyone.
 pub async fn add_traffic(server: &Server, survey: &mut Survey) {
     let own_id = server.config().ensemble.as_ref().map(|own| own.sid);
-    let commands = server.config().admin.command_url.trim_end_matches('/');
+    let config = server.config();
+    let commands = config.admin.command_url.trim_end_matches('/');
     let mut tasks = JoinSet::new();
     for (member, report) in survey.reports().filter(|(one, _)| one.id != own_id) {
         let host = member

@@ -324,7 +324,8 @@ fn client_address(ask: &CommandContext<'_>, member: &Member) -> String {
     match (member.plaintext_client(), *server.client_address.read()) {
         (Some(client), _) => address(&client.host, client.port),
         (None, Some(own)) if is_own => {
-            let host = server.config().client_port_address.as_deref();
+            let config = server.config();
+            let host = config.client_port_address.as_deref();
             address(host.unwrap_or("0.0.0.0"), own.port())
         }
         _ => String::new(),

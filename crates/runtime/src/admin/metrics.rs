@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use zooid_config::{MetricsConfig, MetricsProvider};
+use zooid_config::MetricsProvider;
 use zooid_node::ClockReading;
 use zooid_node::stats::{Summary, SummaryView, Totals};
 use zooid_proto::OpCode;
@@ -97,10 +97,6 @@ impl<'a> MetricsSnapshot<'a> {
         }
     }
 
-    pub fn config(&self) -> &MetricsConfig {
-        &self.server.config().metrics
-    }
-
     /// Whether Java's gauges are present. Java registers them only while a member has a leader or
     /// serves without one.
     pub fn has_gauges(&self) -> bool {
@@ -125,7 +121,8 @@ impl<'a> MetricsSnapshot<'a> {
 
     /// A leader, or a follower with `observerMasterPort`.
     fn serves_observers(&self) -> Option<&MemberState> {
-        let ensemble = self.server.config().ensemble.as_ref();
+        let config = self.server.config();
+        let ensemble = config.ensemble.as_ref();
         let has_port = ensemble.is_some_and(|ensemble| ensemble.observer_master_port != 0);
         self.member().filter(|seen| match seen.status.role {
             Role::Leading { .. } => true,

@@ -13,7 +13,7 @@ const ZOOID_ARGUMENT: &[u8] = b"zooid";
 /// Adds the metrics in the format of the configured provider.
 pub fn dump(ask: &CommandContext<'_>, out: &mut Fields) {
     let mut at = MetricsSnapshot::now(ask.server, ask.now);
-    match at.config().provider {
+    match at.server.config().metrics.provider {
         MetricsProvider::Prometheus => prometheus::lines(&at, out),
         MetricsProvider::Default => {
             at.is_recent = false;

@@ -26,7 +26,7 @@ pub enum MetricNamingVersion {
 pub fn page(at: &MetricsSnapshot<'_>, names: MetricNamingVersion, only: &[String]) -> String {
     let mut families = java_families(at, names);
     families.extend(zooid_metrics::families(at));
-    if at.config().export_jvm_info {
+    if at.server.config().metrics.export_jvm_info {
         families.extend(process::families(at));
     }
     write(&families, names, only)
@@ -55,7 +55,7 @@ pub fn select(at: &MetricsSnapshot<'_>, wanted: &[&str]) -> Vec<MetricFamily> {
 pub fn lines(at: &MetricsSnapshot<'_>, out: &mut Fields) {
     let names = MetricNamingVersion::of(at);
     let mut families = java_families(at, names);
-    if at.config().export_jvm_info {
+    if at.server.config().metrics.export_jvm_info {
         families.extend(process::families(at));
     }
     add_lines(&families, names, out);
@@ -73,7 +73,7 @@ pub fn zooid_lines(at: &MetricsSnapshot<'_>, out: &mut Fields) {
 impl MetricNamingVersion {
     /// Returns the configured naming scheme.
     pub fn of(at: &MetricsSnapshot<'_>) -> MetricNamingVersion {
-        match at.config().total_names {
+        match at.server.config().metrics.total_names {
             true => MetricNamingVersion::V3_10,
             false => MetricNamingVersion::V3_9,
         }

@@ -100,7 +100,7 @@ pub(super) fn unlisted(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 
 pub(super) fn requests(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     // That provider disables the sampling of requests.
-    if at.config().provider == MetricsProvider::Null {
+    if at.server.config().metrics.provider == MetricsProvider::Null {
         return Vec::new();
     }
     let samples = report(at).listed.iter().flat_map(|(path, usage)| {

@@ -252,7 +252,7 @@ fn listings_show_only_the_paths_that_anyone_may_find() {
         (vec![], "/private", "/public"),
         (vec!["sasl".to_owned()], "/", "/"),
     ] {
-        let mut config = server(&["*"]).config().clone();
+        let mut config = zooid_config::Config::clone(&server(&["*"]).config());
         config.settings.enforced_schemes = schemes;
         let server = server_with(config, std::path::Path::new("missing"));
         create(

@@ -303,7 +303,7 @@ fn addresses_at_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 
 fn unenforced_quotas(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let shared = &at.server.shared;
-    let has_one = has_unenforced_quota(shared.settings(), &shared.tree.read());
+    let has_one = has_unenforced_quota(&shared.settings(), &shared.tree.read());
     vec![Sample::new("", Vec::new(), f64::from(has_one))]
 }
 

@@ -95,7 +95,7 @@ impl LogRetentionHold {
 
     /// Releases and purges the oldest files while the limit is exceeded. Runs until shutdown.
     pub(super) async fn watch(self: Arc<Self>) {
-        let Some(_) = purge::period(self.server.config()) else {
+        let Some(_) = purge::period(&self.server.config()) else {
             // Purging is disabled, so removing files is up to the operator.
             return;
         };
@@ -138,7 +138,8 @@ impl LogRetentionHold {
     fn first_to_keep(&self, logs: &[RetainedLogFile], archived: i64) -> Option<i64> {
         // The limit depends on the free space. If that cannot be measured, nothing is given up.
         let free = space::free(self.server.dirs.data_log_dir()).ok()?;
-        let config = self.server.config().backup.as_ref();
+        let config = self.server.config();
+        let config = config.backup.as_ref();
         let configured = config.and_then(|config| config.max_log_bytes);
         // The space that must stay free: the next snapshot, and enough beside it to raise no disk alarm.
         let headroom = self.server.shared.backlog.snapshot_bytes() + reclaim::AMPLE_BYTES;
@@ -173,7 +174,7 @@ impl LogRetentionHold {
             &files,
             dirs,
             retained_snapshots,
-            purge::keeps_inherited(self.server.config()),
+            purge::keeps_inherited(&self.server.config()),
             retained_after,
             is_known_good,
         )

@@ -78,7 +78,8 @@ pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
     let places = Arc::new(ConnectionLimiter::reloadable());
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
     server.shared.scheduler.set_threads(threads);
-    let tls = server.config().clients_tls.as_ref();
+    let config = server.config();
+    let tls = config.clients_tls.as_ref();
     let door = match tls.is_some_and(|tls| tls.is_unified) {
         true => PortSecurity::Both,
         false => PortSecurity::Plain,
@@ -86,7 +87,7 @@ pub async fn accept(ports: ClientListeners, server: Arc<Server>) {
     let (move_client, client_moved) = unbounded_channel();
     let (move_secure, secure_moved) = unbounded_channel();
     tokio::join!(
-        port_moves::dispatch(server.config(), ports.moved, move_client, move_secure),
+        port_moves::dispatch(&config, ports.moved, move_client, move_secure),
         accept_at(ports.client, client_moved, door, &places, &server),
         accept_at(
             ports.secure,
@@ -253,7 +254,7 @@ async fn serve(
     let now = server.clock.now();
     let wake = Box::new(NotifyTask(notify.clone()));
     let link = ConnHandle::new(shared.next_conn(), peer, now.wall_ms, wake);
-    link.add_identities(certified(shared.settings(), wire.identities()));
+    link.add_identities(certified(&shared.settings(), wire.identities()));
     let link = link
         .with_socket()
         .at_secure_port(door == PortSecurity::Secure);

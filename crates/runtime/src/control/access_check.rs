@@ -127,7 +127,7 @@ impl Operation for CheckAccess {
         let mut ids = Vec::new();
         for (scheme, name) in &self.identities {
             let named = Acl::new(0, scheme, name).id;
-            ids.extend(assumed_identities(shared.settings(), &named, &entries)?);
+            ids.extend(assumed_identities(&shared.settings(), &named, &entries)?);
         }
         let decisions = Vec::from_iter(operations.map(|(operation, permission)| {
             AccessDecision::of(operation, explain_access(shared, path, permission, &ids))

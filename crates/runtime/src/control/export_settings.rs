@@ -47,7 +47,7 @@ impl Operation for ExportSettings {
 
     async fn run(self, server: &Arc<Server>, _: &Caller) -> Result<SettingsTemplate, String> {
         let server = server.clone();
-        let exported = tokio::task::spawn_blocking(move || export(server.config())).await;
+        let exported = tokio::task::spawn_blocking(move || export(&server.config())).await;
         exported.map_err(|error| error.to_string())?
     }
 }

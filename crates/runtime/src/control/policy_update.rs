@@ -261,7 +261,7 @@ impl PolicyUpdate {
             | PolicyUpdate::ReplaceSubtreeAcls(_) => {
                 let old = &policy.subtree_acls;
                 self.require_seen_rules(old)?;
-                self.validate_rules(server.shared.settings(), old)?;
+                self.validate_rules(&server.shared.settings(), old)?;
                 Ok(PolicyChange::of_subtree_acls(self.replaced_rules(old)))
             }
             PolicyUpdate::RotatePassword { name, hashes } => {

@@ -79,7 +79,7 @@ impl Operation for PreviewSubtreeAcls {
         let (old, update) = (&policy.subtree_acls, self.update.as_ref());
         let new = update.map_or_else(|| old.clone(), |it| it.rules_after(old));
         let mut preview = RulePreview {
-            refusal: update.and_then(|it| it.validate_rules(settings, old).err()),
+            refusal: update.and_then(|it| it.validate_rules(&settings, old).err()),
             ..RulePreview::default()
         };
         let set = update.map_or_else(Vec::new, PolicyUpdate::new_rules);
@@ -120,14 +120,14 @@ impl Operation for PreviewSubtreeAcls {
         let links = Vec::from_iter(shared.links.read().values().cloned());
         for link in links {
             let (session, ids) = (link.counters.session.load(Relaxed), link.identities());
-            if let Some(mut losses) = change.client(settings, &ids).filter(|_| session != 0) {
+            if let Some(mut losses) = change.client(&settings, &ids).filter(|_| session != 0) {
                 add_holdings(shared, &link, session, &mut losses).await;
                 report(losses, &ids, link.peer, Some(HexId(session)));
             }
             yield_now().await;
         }
         for stream in server.open_streams.all() {
-            if let Some(mut losses) = change.client(settings, &stream.ids) {
+            if let Some(mut losses) = change.client(&settings, &stream.ids) {
                 (stream.prefixes.iter()).for_each(|prefix| losses.add(Holding::Stream, prefix));
                 report(losses, &stream.ids, stream.peer, None);
             }
@@ -139,7 +139,7 @@ impl Operation for PreviewSubtreeAcls {
 
 /// A new standby has SASL, but neither users nor Kerberos.
 fn unmatchable(server: &Server, id: &Id<'_>) -> Option<String> {
-    explain_unmatchable(server.shared.settings(), id).or_else(|| {
+    explain_unmatchable(&server.shared.settings(), id).or_else(|| {
         let access = server.access.read().clone()?;
         (id.scheme() == "sasl" && access.users.is_empty() && !access.has_kerberos).then(|| {
             format!(

@@ -198,7 +198,7 @@ pub struct EnsembleEngine {
     /// A request received from `leadership_requests` but not yet handled.
     pending_leadership_request: Option<LeadershipRequest>,
     barrier: Barrier,
-    settings: Settings,
+    settings: Arc<Settings>,
     links: BTreeMap<ConnId, PeerConnHandle>,
     /// The most recently closed connection, retained so that log lines can name its address.
     last_closed: Option<(ConnId, PeerConnInfo)>,
@@ -261,7 +261,7 @@ impl EnsembleEngine {
             shows_recovery: false,
             watchdog: Watchdog::new(shared.clone()),
             member,
-            settings: shared.settings().clone(),
+            settings: shared.settings(),
             shared,
             net,
             disk,

@@ -501,8 +501,8 @@ mod tests {
     #[tokio::test]
     async fn a_reload_resizes_the_budget_while_it_is_in_use() {
         let server = server(&[]);
-        let (room, mut config) = (&server.room, server.config().clone());
-        let mut resize = |bytes| {
+        let (room, mut config) = (&server.room, Config::clone(&server.config()));
+        let resize = |bytes| {
             let limits = &mut config.settings.client_limits;
             (limits.all_bytes, limits.all_bytes_is_set) = (bytes, true);
             room.configure(&config);

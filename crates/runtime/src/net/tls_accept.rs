@@ -22,7 +22,7 @@ pub(crate) fn max_handshakes(server: &Server) -> Option<u32> {
     let config = server.config();
     let limit = config.clients_tls.as_ref()?.handshake_limit;
     limit.or_else(|| {
-        let count = super::memory_budget::limits(config).all_bytes / BUDGET_BYTES_PER_HANDSHAKE;
+        let count = super::memory_budget::limits(&config).all_bytes / BUDGET_BYTES_PER_HANDSHAKE;
         Some(
             u32::try_from(count)
                 .unwrap_or(u32::MAX)

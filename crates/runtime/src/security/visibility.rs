@@ -31,19 +31,15 @@ pub trait Identities {
 
 /// The read permissions of one caller.
 pub struct ReadPermissions<'a> {
-    settings: &'a Settings,
+    settings: Arc<Settings>,
     ids: Cow<'a, [Id<'static>]>,
     /// `None` if no subtree ACL applies to the caller.
     subtree_acls: Option<Arc<SubtreeAcls>>,
 }
 
-// Releases have promised both traits. The only locks that it reaches guard the counts of denials.
-impl std::panic::RefUnwindSafe for ReadPermissions<'_> {}
-impl std::panic::UnwindSafe for ReadPermissions<'_> {}
-
 impl<'a> ReadPermissions<'a> {
     /// The permissions of an authenticated caller.
-    pub fn of(settings: &'a Settings, who: &impl Identities) -> ReadPermissions<'a> {
+    pub fn of(settings: Arc<Settings>, who: &impl Identities) -> ReadPermissions<'a> {
         let ids = who.all_ids().into();
         ReadPermissions {
             settings,
@@ -53,7 +49,7 @@ impl<'a> ReadPermissions<'a> {
     }
 
     /// The permissions of these identities. Without any, only `world:anyone` applies.
-    pub fn new(settings: &'a Settings, ids: &'a [Id<'static>]) -> ReadPermissions<'a> {
+    pub fn new(settings: Arc<Settings>, ids: &'a [Id<'static>]) -> ReadPermissions<'a> {
         let ids = ids.into();
         ReadPermissions {
             settings,
@@ -78,13 +74,13 @@ impl<'a> ReadPermissions<'a> {
 
     fn passes_subtree_acls(&self, path: &str) -> bool {
         let acls = self.subtree_acls.as_ref();
-        acls.is_none_or(|acls| acls.permits(self.settings, path, perms::READ, &self.ids))
+        acls.is_none_or(|acls| acls.permits(&self.settings, path, perms::READ, &self.ids))
     }
 
     /// Whether the subtree ACLs let the caller read `path`, and list every node from `top` down to it.
     pub fn may_reach(&self, top: &str, path: &str) -> bool {
         let acls = self.subtree_acls.as_ref();
-        acls.is_none_or(|acls| acls.may_reach(self.settings, top, path, &self.ids))
+        acls.is_none_or(|acls| acls.may_reach(&self.settings, top, path, &self.ids))
     }
 
     /// The identities that are checked.
@@ -94,7 +90,7 @@ impl<'a> ReadPermissions<'a> {
 
     /// Whether an ACL grants READ.
     pub fn allows(&self, acl: &[Acl<'_>]) -> bool {
-        allows(self.settings, acl, perms::READ, &self.ids)
+        allows(&self.settings, acl, perms::READ, &self.ids)
     }
 
     /// Whether the caller may read a node's data and list its children.
@@ -165,7 +161,7 @@ mod tests {
         create(&mut tree, "/open/closed", "digest", "ann:x");
         create(&mut tree, "/open/closed/name", "world", "anyone");
         let settings = Settings::default();
-        let anyone = ReadPermissions::new(&settings, &[]);
+        let anyone = ReadPermissions::new(settings.clone().into(), &[]);
         let deep = format!("/missing{}", "/a".repeat(500_000));
         for (path, visible) in [
             ("/", "/"),
@@ -188,7 +184,8 @@ mod tests {
             create(&mut tree, &path, "world", "anyone");
         }
         let settings = Settings::default();
-        let visible = ReadPermissions::new(&settings, &[]).visible_prefix(&tree, &path);
+        let visible =
+            ReadPermissions::new(settings.clone().into(), &[]).visible_prefix(&tree, &path);
         assert!((800..1_100).contains(&visible.len()), "{}", visible.len());
     }
 }

@@ -271,8 +271,8 @@ fn java_members(server: &Server) -> BTreeSet<i64> {
 
 /// Asks each other member on its client port. The election port has the last word on one that does not answer there.
 async fn ask_others(server: &Server) -> Vec<Answer> {
-    let Some(ensemble) = (server.config().ensemble.as_ref()).filter(|_| server.member().is_some())
-    else {
+    let config = server.config();
+    let Some(ensemble) = (config.ensemble.as_ref()).filter(|_| server.member().is_some()) else {
         return Vec::new();
     };
     let survey = cluster::survey(server, |_| true).await;

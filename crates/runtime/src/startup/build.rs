@@ -144,7 +144,7 @@ pub(crate) fn build(
         handshakes: TlsHandshakeTracker::default(),
         started: setup.clock.now(),
         room: MemoryBudget::new(&setup.config, shared.clone()),
-        startup_config: setup.config,
+        startup_config: setup.config.into(),
         shared,
         clock: setup.clock,
         dirs: setup.dirs,

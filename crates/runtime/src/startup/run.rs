@@ -239,7 +239,8 @@ async fn run<A: Future>(
         running,
         locks: _locks,
     } = built;
-    let member = server.config().ensemble.as_ref();
+    let config = server.config();
+    let member = config.ensemble.as_ref();
     let knows_passwords = server.shared.exchanges.get().is_some()
         || member.is_some_and(|member| member.sasl.is_some());
     if knows_passwords || server.security.has_keys() {
@@ -249,7 +250,7 @@ async fn run<A: Future>(
     admin_token::configure(&server);
     admin_token::publish(&server);
     tokio::spawn(admin_token::watch(Arc::downgrade(&server)));
-    crate::security::file_modes::restrict_overrides(server.config());
+    crate::security::file_modes::restrict_overrides(&server.config());
     let address = *server.client_address.read();
     tracing::info!(
         address = address.map(tracing::field::display),

@@ -67,12 +67,12 @@ impl Outage {
         let (config, began_ms) = (server.config(), server.clock.now().wall_ms);
         let bound = config.ensemble.as_ref().filter(|it| !it.listen_on_all);
         let loopback = bound.and_then(|it| isolating_loopback(&own_membership(server), it.sid));
-        let (configured, choice) = configured_membership(config);
+        let (configured, choice) = configured_membership(&config);
         Outage {
             setup: WaitFacts {
                 config_file: (config.file.as_ref())
                     .and_then(|it| Some(std::path::absolute(it).ok()?.to_str()?.to_owned())),
-                has_nested_database: nested_database::explain(config, &server.dirs).is_some(),
+                has_nested_database: nested_database::explain(&config, &server.dirs).is_some(),
                 loopback,
                 needs_all_voters: config.autocreates_with_all_voters
                     && server.shared.storage.awaits_all_voters(),

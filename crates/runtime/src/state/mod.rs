@@ -46,7 +46,7 @@ use zooid_zab::{ConnId, DataStatus};
 /// A running server.
 pub struct Server {
     /// Its configuration at startup. Read reloadable settings through [`Server::config()`].
-    pub(crate) startup_config: Config,
+    pub(crate) startup_config: Arc<Config>,
     /// The state that connections and the core share.
     pub shared: Arc<ServerState>,
     /// The clocks.
@@ -201,11 +201,9 @@ impl ObserverConnection {
 
 impl Server {
     /// Returns the current configuration.
-    pub fn config(&self) -> &Config {
-        self.shared
-            .live_config
-            .get()
-            .unwrap_or(&self.startup_config)
+    pub fn config(&self) -> Arc<Config> {
+        let reloaded = self.shared.live_config.get();
+        reloaded.unwrap_or_else(|| self.startup_config.clone())
     }
 
     pub(crate) fn member(&self) -> Option<&MemberStatus> {
@@ -284,7 +282,7 @@ impl Server {
     pub fn count_denied_read(&self, operation: &str, path: &str, ids: &[Id<'_>]) {
         if let Some(acls) = self.shared.subtree_acls() {
             acls.count_read(
-                self.shared.settings(),
+                &self.shared.settings(),
                 operation,
                 path,
                 ids,

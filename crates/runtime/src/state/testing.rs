@@ -45,7 +45,7 @@ pub fn server_with(config: Config, dir: &Path) -> Arc<Server> {
     );
     Arc::new(Server {
         room: crate::net::memory_budget::MemoryBudget::new(&config, shared.clone()),
-        startup_config: config,
+        startup_config: config.into(),
         shared,
         clock,
         started,

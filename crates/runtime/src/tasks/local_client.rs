@@ -114,7 +114,7 @@ fn connect_as(server: &Server, id: Option<Id<'static>>) -> (Conn, Arc<Notify>) {
     let wake = Box::new(Waker(notify.clone()));
     let link = ConnHandle::new(shared.next_conn(), peer, server.clock.now().wall_ms, wake);
     link.add_identities(
-        administrator_ids(shared.settings())
+        administrator_ids(&shared.settings())
             .into_iter()
             .chain(id)
             .collect(),

@@ -316,7 +316,7 @@ impl Driver {
             wake,
         );
         link.add_identities(who.ids.clone());
-        detect_unnamed_login(&link, shared.settings());
+        detect_unnamed_login(&link, &shared.settings());
         let link = link.with_memory_budget(shared.waiting_room.clone());
         let link = Arc::new(link.with_account(session.account.clone()));
         shared.links.write().insert(link.id, link.clone());

@@ -40,6 +40,6 @@ impl ApiState {
         let tree = shared.tree.read();
         let root = tree.get("/").map(|root| tree.acl(root.acl()));
         let wanted = perms::CREATE | perms::WRITE | perms::DELETE;
-        root.is_some_and(|list| allows(shared.settings(), list, wanted, &ids))
+        root.is_some_and(|list| allows(&shared.settings(), list, wanted, &ids))
     }
 }

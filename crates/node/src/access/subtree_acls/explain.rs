@@ -63,7 +63,7 @@ pub fn explain_access(
     };
     if let Some((holder, node)) = holder.and_then(|it| Some((it, tree.get(it)?))) {
         let list = tree.acl(node.acl());
-        let grants = acl::allows(settings, list, permission, ids);
+        let grants = acl::allows(&settings, list, permission, ids);
         is_allowed &= grants;
         checks.extend((!settings.skip_acl).then(|| AclCheck {
             source: AclSource::Node,
@@ -75,7 +75,7 @@ pub fn explain_access(
             grants,
         }));
     }
-    let exception = if !crate::access::auth::meets_requirement(settings, ids) {
+    let exception = if !crate::access::auth::meets_requirement(&settings, ids) {
         is_allowed = false;
         Some("the ensemble requires a login that this client lacks")
     } else if permission != perms::READ && is_guarded(path) {
@@ -117,14 +117,14 @@ fn fence_refusal(
     }
     let (settings, acls) = (shared.settings(), shared.subtree_acls.get());
     let is_denied = |(top, _): &(String, _)| {
-        let mut denying = (acls.iter()).flat_map(|it| it.denying_control(settings, top, ids));
+        let mut denying = (acls.iter()).flat_map(|it| it.denying_control(&settings, top, ids));
         denying.any(|rule| !rule.is_trial)
     };
     if matches!(permission, perms::DELETE | perms::ADMIN) && fences.iter().any(is_denied) {
         return Some("a fence in it needs ADMIN from the subtree ACLs that it affects");
     }
     let may_close =
-        permission == perms::ADMIN || write_fences::may_change(settings, tree.acls(), ids);
+        permission == perms::ADMIN || write_fences::may_change(&settings, tree.acls(), ids);
     (!may_close).then_some("the client does not match every node ACL entry that grants writes")
 }
 
@@ -138,7 +138,7 @@ fn check_rules(
     let denials = RequestDenials::default();
     let check = SubtreeCheck {
         acls,
-        settings: shared.settings(),
+        settings: &shared.settings(),
         readable_region: &AtomicU64::new(0),
         ids,
         denials: &denials,

@@ -66,6 +66,7 @@ impl Pipeline {
         }
         self.check_digest(tree, entry);
         self.shared.update_access_rules(tree, &entry.txn);
+        self.settings.refresh(&self.shared.live_config);
         let growth = tree.approximate_data_size() - size_before;
         if growth != 0 && self.shared.stats.hottest.shown() > 0 {
             let client = match &reply {
@@ -146,7 +147,7 @@ impl Pipeline {
     /// mismatch means that the in-memory tree has diverged from the log.
     fn check_digest(&mut self, tree: &Tree, entry: &LogEntry<'_>) {
         let zxid = entry.header.zxid;
-        if !self.shared.settings().digest {
+        if !self.settings.digest {
             return;
         }
         if DigestLog::is_sampled(zxid) {
@@ -176,7 +177,7 @@ impl Pipeline {
     #[inline(never)]
     fn deliver(&mut self, tree: &Tree, zxid: i64) {
         let subtree_acls = self.subtree_acls.refresh(&self.shared.subtree_acls);
-        let suits_run = EventRun::suits(&self.fired, tree, self.shared.settings(), subtree_acls);
+        let suits_run = EventRun::suits(&self.fired, tree, &self.settings, subtree_acls);
         if !suits_run || !self.run.has_watchers_of(&self.fired) {
             self.end_run();
         }
@@ -184,7 +185,7 @@ impl Pipeline {
             return self.run.push(&mut self.fired, zxid);
         }
         let links = self.shared.links.read();
-        let settings = self.shared.settings();
+        let settings = &*self.settings;
         // All watchers of a node receive the same frame, so it is encoded once and copied.
         let mut frame = Vec::new();
         let mut told: Option<(i32, Arc<str>)> = None;
@@ -239,7 +240,7 @@ impl Pipeline {
     /// Like [`Pipeline::deliver`], without a copy of each event for each watcher.
     #[cold]
     fn deliver_shared(&mut self, tree: &Tree, zxid: i64, fanout: Fanout) {
-        let (settings, counters) = (self.shared.settings(), &self.shared.stats.events);
+        let (settings, counters) = (&*self.settings, &self.shared.stats.events);
         for event in &fanout.events {
             counters.fired[event.event_type as usize - 1].add(event.watchers as i64);
         }

@@ -59,7 +59,13 @@ impl QueuedReads {
     }
 
     /// Updates the statistics that a connection keeps for the reads that it answers itself.
-    fn record(&mut self, shared: &ServerState, request: &PendingReply, reply: &[u8]) {
+    fn record(
+        &mut self,
+        shared: &ServerState,
+        request: &PendingReply,
+        reply: &[u8],
+        threshold_ms: i64,
+    ) {
         let ms = (self.now.mono_ms - request.received_ms).max(0);
         if let Some(weight) = self.sampler.next(self.now.mono_ms) {
             let now_us = shared.stats.stages.now_us();
@@ -71,7 +77,6 @@ impl QueuedReads {
             };
             read.record(shared, &request.link, weight, self.now);
         }
-        let threshold_ms = shared.settings().slow_request_ms;
         if threshold_ms > 0 && ms > threshold_ms && self.slow.is_none() {
             let read = SlowRead {
                 op: Some(request.op),
@@ -93,7 +98,7 @@ impl Pipeline {
         let reading = ReadContext {
             subtree_acls: &self.subtree_acls,
             denials: RequestDenials::default(),
-            settings: shared.settings(),
+            settings: &*self.settings,
             tree,
             watches: &shared.watches,
             link,
@@ -117,7 +122,8 @@ impl Pipeline {
             // If more than a slice remains, the connection is still removing them.
             shared.remove_watch_slice(link.id);
         }
-        self.queued_reads.record(shared, &request, &reply);
+        self.queued_reads
+            .record(shared, &request, &reply, self.settings.slow_request_ms);
         let (op, zxid) = (request.op.code(), tree.last_processed_zxid());
         self.post(request, op, zxid, None, |out, _| {
             out.extend_from_slice(&reply)

@@ -67,7 +67,7 @@ impl Pipeline {
     /// Checks the latency of a completed write from one of this server's clients.
     #[inline]
     pub(super) fn log_if_slow(&mut self, request: &PendingReply, applied: Option<&TxnResult<'_>>) {
-        let threshold_ms = self.shared.settings().slow_request_ms;
+        let threshold_ms = self.settings.slow_request_ms;
         let ms = self.slow.now_ms - request.received_ms;
         if ms > threshold_ms && threshold_ms > 0 {
             self.log_slow_write(request, applied, ms);

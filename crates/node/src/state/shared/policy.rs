@@ -154,8 +154,8 @@ impl PolicyState {
         }
         let removed_users = previous.map(|it| removed_users(it, policy));
         AccessChange {
-            old,
-            new: shared.settings(),
+            old: &old,
+            new: &shared.settings(),
             removed_users: &removed_users.unwrap_or_default(),
         }
         .disconnect(shared);
@@ -230,8 +230,7 @@ fn apply(
 ) -> Result<(), PolicyConflict> {
     // After a conflict the configuration is still valid, and may have taken other settings. So it is published either way.
     let applied = member.apply(policy);
-    let slot = shared.live_config.store(&member.config);
-    shared.live_config.publish(slot);
+    shared.live_config.publish(&member.config);
     // The administrators keep their own copy.
     (shared.administrators).configure(member.config.administrators.clone());
     applied

@@ -38,7 +38,7 @@ fn login(credentials: &'static str) -> Request<'static> {
 /// A server and an administrator's session.
 pub(super) fn world(settings: Settings) -> (World, PeerId) {
     let mut world = World::new(settings);
-    let admin = world.accept_as(administrator_ids(world.shared.settings()));
+    let admin = world.accept_as(administrator_ids(&world.shared.settings()));
     world.bytes(admin, &handshake(60_000, 0, [0; 16]));
     world.sync();
     world.frames(admin);
@@ -268,7 +268,7 @@ fn the_super_user_logs_in_from_a_blocked_address() {
 fn a_rule_enforces_hard_quotas() {
     let (mut world, admin) = world(World::settings());
     let is_reported =
-        |world: &World| has_unenforced_quota(world.shared.settings(), &world.shared.tree.read());
+        |world: &World| has_unenforced_quota(&world.shared.settings(), &world.shared.tree.read());
     let (limits, quotas) = (
         "/zookeeper/quota/a/zookeeper_limits",
         "/zookeeper/limits/quotas",

@@ -135,7 +135,7 @@ fn multi(parts: &[&Request<'static>]) -> Request<'static> {
 fn a_damaged_revocation_can_only_be_replaced_by_a_revocation() {
     for is_overwritten in [false, true] {
         let mut world = World::around(damaged_tree(is_overwritten), World::settings());
-        let admin = world.accept_as(administrator_ids(world.shared.settings()));
+        let admin = world.accept_as(administrator_ids(&world.shared.settings()));
         world.bytes(admin, &handshake(60_000, 0, [0; 16]));
         world.sync();
         world.frames(admin);

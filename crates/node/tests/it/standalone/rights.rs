@@ -271,7 +271,7 @@ fn certificates_authenticate_subjects_and_super_users() {
             scheme: Some("x509".into()),
             id: Some(subject.into()),
         };
-        let ids = certified(world.shared.settings(), vec![id]);
+        let ids = certified(&world.shared.settings(), vec![id]);
         let peer = world.accept_as(ids);
         world.bytes(peer, &handshake(60_000, 0, [0; 16]));
         world.sync();

@@ -231,7 +231,7 @@ impl Reloader {
         // This disconnects the clients that have lost access. The new rules are already in force, so they cannot reconnect.
         let access = AccessChange {
             old: &previous.config.settings,
-            new: server.shared.settings(),
+            new: &server.shared.settings(),
             removed_users: &removed_users,
         };
         access.disconnect(&server.shared);
@@ -287,7 +287,7 @@ fn activate(server: &Server, new: MemberConfig, keys: &BTreeSet<String>) -> Resu
     files::save(&new.config.data_dir, new.sources.saved())?;
     logins::reload(&new.config, &server.shared)?;
     // A log level that was set over HTTP stays, unless the reload changes or names `log.level`. Validation has checked the new one.
-    if let Some(control) = changed_log_level(server.config(), &new.config, keys) {
+    if let Some(control) = changed_log_level(&server.config(), &new.config, keys) {
         control.configure(new.config.messages.level.as_deref());
     }
     server.shared.policy.configure(&server.shared, new);

@@ -29,8 +29,8 @@ pub(super) fn start(server: &Server, values: ActiveValues) -> SettingsState {
     if !has_sasl_provider && let Err(error) = logins::reload(&config, shared) {
         tracing::error!(error, "cannot load the SASL users");
     }
-    let member = MemberConfig::new(config.clone(), values);
-    let state = SettingsState::at_start(config, member.sources.clone());
+    let member = MemberConfig::new(Config::clone(&config), values);
+    let state = SettingsState::at_start(Config::clone(&config), member.sources.clone());
     shared.policy.configure(shared, member);
     state
 }
@@ -91,9 +91,8 @@ fn observe_config(server: &Server, state: &mut SettingsState) {
     // then not missed: the next pass sees a newer version.
     state.access_version = server.shared.live_config.access_version();
     let config = server.config();
-    // The configuration is large, so it is copied only if it has changed.
-    if *state.config != *config {
-        state.config = Arc::new(config.clone());
+    if state.config != config {
+        state.config = config.clone();
     }
     let files = config.sasl.files().chain(config.file.as_deref());
     state.stamps = files.map(stamp).collect();

@@ -165,7 +165,7 @@ impl Credentials {
         }
         let (settings, ids) = (server.shared.settings(), &self.header);
         let has_all = |list: &[Acl<'_>], ids: &[Id<'_>]| {
-            (0..PERMISSION_BITS).all(|bit| grants(settings, list, 1 << bit, ids))
+            (0..PERMISSION_BITS).all(|bit| grants(&settings, list, 1 << bit, ids))
         };
         let is_open = |list: &[Acl<'_>]| list.is_empty() || has_all(list, &[]);
         let tree = server.shared.tree.read();
@@ -287,8 +287,8 @@ fn certificate_identities(
         return Vec::new();
     };
     let peer = caller.address;
-    match (server.security).verify_client(server.config(), chain, peer.ip()) {
-        Ok(()) => certified(server.shared.settings(), caller.identities.to_vec()),
+    match (server.security).verify_client(&server.config(), chain, peer.ip()) {
+        Ok(()) => certified(&server.shared.settings(), caller.identities.to_vec()),
         Err(reason) => {
             tracing::debug!(%peer, reason, "HTTPS certificate is not a client identity");
             Vec::new()
@@ -346,7 +346,7 @@ fn header_identities(
             scheme: Some("digest".into()),
             auth: Some(STANDARD.decode(data?).ok()?.into()),
         };
-        return auth::authenticate(settings, &packet, credentials.peer.ip());
+        return auth::authenticate(&settings, &packet, credentials.peer.ip());
     }
     if scheme == "x509" {
         return Some(credentials.certificate.clone());
@@ -356,7 +356,7 @@ fn header_identities(
         scheme: Some(scheme.into()),
         auth: data.map(|data| data.as_bytes().into()),
     };
-    auth::authenticate(settings, &packet, credentials.peer.ip())
+    auth::authenticate(&settings, &packet, credentials.peer.ip())
 }
 
 /// Returns the caller's address. Forwarding headers can be forged (CVE-2024-51504), so they count

@@ -89,7 +89,7 @@ async fn serve(server: &Arc<Server>) -> std::io::Result<HttpServer> {
         speaks,
         idle: Duration::from_millis(u64::try_from(config.idle_timeout_ms).unwrap_or(0).max(1)),
         connections: descriptors::for_http(),
-        names: names(server.config()),
+        names: names(&server.config()),
     };
     let http = HttpServer::start()?.with_max_active_requests(memory_limit::for_http());
     http.serve(sockets, router(server.clone()), options)?;
@@ -182,12 +182,8 @@ fn probed(probed: probes::ProbeResult) -> Response {
 
 /// Handles all paths under `admin.commandURL`.
 async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Response {
-    let url = admin
-        .server
-        .config()
-        .admin
-        .command_url
-        .trim_end_matches('/');
+    let config = admin.server.config();
+    let url = config.admin.command_url.trim_end_matches('/');
     let (request, body) = request.into_parts();
     let path = decoded(request.uri.path());
     let name = match path.strip_prefix(url) {

@@ -37,7 +37,7 @@ impl AclLookahead {
     }
 
     /// Reads one step. Returns whether it has reached the last committed transaction.
-    pub(super) fn advance(&mut self, settings: &Settings) -> Result<bool, StreamError> {
+    pub(super) fn advance(&mut self, settings: &Arc<Settings>) -> Result<bool, StreamError> {
         let mut bytes = 0;
         while bytes < STEP_BYTES {
             match self.cursor.next() {
@@ -62,7 +62,7 @@ impl AclLookahead {
         Ok(false)
     }
 
-    fn record(&mut self, settings: &Settings, entry: &LogEntry<'_>) {
+    fn record(&mut self, settings: &Arc<Settings>, entry: &LogEntry<'_>) {
         let Subscription { prefixes, ids, .. } = &self.subscription;
         for NodeEffect { path, kind, .. } in effects(entry, &()) {
             let path = &*path;
@@ -73,7 +73,7 @@ impl AclLookahead {
             }
             match kind {
                 EffectKind::SetAcl { acl, .. } => {
-                    let is_denied = !ReadPermissions::new(settings, ids).allows(acl);
+                    let is_denied = !ReadPermissions::new(settings.clone(), ids).allows(acl);
                     let acl = self.denied.clone().filter(|_| is_denied);
                     (self.restrictions).set_acl(path_hash(path), entry.header.zxid, acl);
                 }

@@ -157,7 +157,7 @@ impl ChangeStreamState {
         let server = self.server.clone();
         let step = move || {
             let is_complete = match &mut catch_up.lookahead {
-                Some(lookahead) => lookahead.advance(server.shared.settings())?,
+                Some(lookahead) => lookahead.advance(&server.shared.settings())?,
                 None => true,
             };
             Ok((catch_up, is_complete))

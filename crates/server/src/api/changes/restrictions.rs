@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn only_the_same_node_can_lift_a_restriction() {
         let settings = Settings::default();
-        let anyone = ReadPermissions::new(&settings, &[]);
+        let anyone = ReadPermissions::new(settings.clone().into(), &[]);
         let mut restrictions = ReadRestrictions::default();
         restrictions.set_acl(1, 5, restricted());
         assert!(!restrictions.allow(1, 4, &anyone) && restrictions.allow(1, 6, &anyone));

@@ -346,7 +346,7 @@ mod tests {
     #[test]
     fn a_reader_joins_only_once_the_index_is_current() {
         let ring = PageRing::new(server(&[]), false);
-        let empty = AclIndex::load(ring.server.shared.settings(), 0, None, |_| {
+        let empty = AclIndex::load(&ring.server.shared.settings(), 0, None, |_| {
             Ok(SnapshotMeta::default())
         });
         // The test takes the place of the thread.

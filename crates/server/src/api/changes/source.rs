@@ -176,7 +176,8 @@ impl PageSource {
         }
         let replaced = shared.feed.snapshots();
         // The ring never waits for an object store.
-        let backup = server.config().backup.as_ref();
+        let config = server.config();
+        let backup = config.backup.as_ref();
         let backup = backup.filter(|_| !matches!(begin, SourceStart::Recent | SourceStart::Now));
         let mut storage = Storage::of_server(&server.dirs, backup);
         let (changes, base) =
@@ -350,7 +351,7 @@ impl BaseIndex {
         let zxid = walk.zxid;
         let read = |sink: &mut dyn SnapshotSink| read_walk(shared, walk, generation, sink);
         match AclIndex::load(
-            shared.settings(),
+            &shared.settings(),
             zxid,
             with_tree.then(|| size_limit(shared)),
             read,
@@ -436,7 +437,7 @@ impl BaseIndex {
             let snapshot = snapshot.map_err(|error| unreadable(storage, after, error))?;
             let zxid = snapshot.zxid();
             let tree_limit = with_tree.then(|| size_limit(&server.shared));
-            match AclIndex::load(server.shared.settings(), zxid, tree_limit, |sink| {
+            match AclIndex::load(&server.shared.settings(), zxid, tree_limit, |sink| {
                 snapshot.read(sink)
             }) {
                 Ok((index, exact_from)) if exact_from <= after || !must_be_exact => {

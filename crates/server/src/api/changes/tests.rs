@@ -128,7 +128,8 @@ impl Subscription {
         head: i64,
     ) -> bytes::Bytes {
         let settings = Settings::default();
-        let visibility = crate::api::visibility::ReadPermissions::new(&settings, &self.ids);
+        let visibility =
+            crate::api::visibility::ReadPermissions::new(settings.clone().into(), &self.ids);
         self.show(&visibility, page, cursor, now, ahead, head)
     }
 }
@@ -498,7 +499,7 @@ fn the_tree_and_what_changes_while_it_is_read_make_the_tree() {
     log.clear();
     let operator = Subscription {
         bypasses_acls: true,
-        ids: zooid_node::auth::administrator_ids(shared.settings()),
+        ids: zooid_node::auth::administrator_ids(&shared.settings()),
         ..subscription(None, "/")
     };
     let slot = || Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();

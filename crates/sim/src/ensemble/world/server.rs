@@ -565,7 +565,7 @@ impl Simulation {
             }
             Effect::Disk { .. } => unreachable!("disk operations arrive as jobs"),
             Effect::SnapshotBegin => {
-                let incoming = IncomingSnapshot::new(self.process(s).shared.settings());
+                let incoming = IncomingSnapshot::new(&self.process(s).shared.settings());
                 self.process(s).incoming = Some(Box::new(incoming));
             }
             Effect::SnapshotBytes(bytes) => {

@@ -76,7 +76,8 @@ fn summary(server: &Server, id: i64, shows_users: bool) -> Option<api::Session> 
     let watches = (link.as_ref()).map(|link| shared.watches.lock().count_of(link.id));
     let identities = link.as_ref().filter(|_| shows_users).map(|link| {
         let ids = link.identities();
-        let names = audit::users(shared.settings(), &ids).take(MAX_USERS);
+        let settings = shared.settings();
+        let names = audit::users(&settings, &ids).take(MAX_USERS);
         let names = names.map(|name| name.chars().take(MAX_USER_CHARS).collect());
         names.collect::<Vec<String>>()
     });
