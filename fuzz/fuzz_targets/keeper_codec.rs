@@ -5,7 +5,7 @@
 
 use zooid_fuzz::memory::Bound;
 use zooid_fuzz::{Bytes, target};
-use zooid_keeper_codec::Codec;
+use zooid_node::keeper_codec::Codec;
 
 // LZ4 expands a byte up to 255 times, and the decoded frames are a growing copy of that.
 const BOUND: Bound = Bound {

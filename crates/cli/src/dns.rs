@@ -113,7 +113,7 @@ impl DnsArgs {
             ttl: self.ttl,
             strategy: self.strategy.into(),
             name_servers: self.name_server.clone(),
-            addresses: zooid_dns_server::advertised_addresses(&self.listen),
+            addresses: zooid_dns::server::advertised_addresses(&self.listen),
         }
     }
 }
@@ -155,7 +155,7 @@ pub(crate) fn run(args: &DnsArgs) -> anyhow::Result<ExitCode> {
         .build()?;
     let ended = runtime.block_on(async {
         let stop = signals::stop()?;
-        let settings = zooid_dns_server::Settings {
+        let settings = zooid_dns::server::Settings {
             zone,
             prefix: prefix.to_owned(),
             listen: args.listen.clone(),
@@ -164,7 +164,8 @@ pub(crate) fn run(args: &DnsArgs) -> anyhow::Result<ExitCode> {
             rate_limit: args.rate,
             max_staleness: args.keep,
         };
-        let work = zooid_dns_server::serve(settings, connect(&connection), || systemd::ready(None));
+        let work =
+            zooid_dns::server::serve(settings, connect(&connection), || systemd::ready(None));
         tokio::select! {
             () = stop => {
                 systemd::stopping();

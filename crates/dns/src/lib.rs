@@ -18,6 +18,7 @@ mod answer;
 mod load_balancing;
 mod names;
 mod query;
+pub mod server;
 mod services;
 mod zone;
 

@@ -4,6 +4,7 @@
 //!
 //! | folder | responsibility |
 //! |---|---|
+//! | [`keeper_codec`] | translates the compressed, 64-bit xid and tracing streams of ClickHouse's client |
 //! | `metrics` | costs, statistics and rankings |
 //! | `protocol` | decodes multis, and encodes replies |
 //! | `access` | authentication, ACLs, limit rules and the audit log |
@@ -26,6 +27,7 @@ mod access;
 mod clients;
 pub mod conn;
 pub mod core;
+pub mod keeper_codec;
 pub mod member;
 mod metrics;
 mod persistence;

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::pki::{CertificateSubject, InitOptions, KeyKind};
 use anyhow::{Context as _, Result, bail, ensure};
-use zooid_pki::{CertificateSubject, InitOptions, KeyKind};
 use zooid_store::AtomicFile;
 use zooid_store::layout::INITIALIZE;
 
@@ -56,7 +56,7 @@ impl NewEnsemble {
     /// A host is invalid, repeated or unreachable for the others, or a path cannot appear in the configuration.
     pub fn new(hosts: &[String], config_dir: &Path, data_dir: &Path) -> Result<NewEnsemble> {
         ensure!(!hosts.is_empty(), "an ensemble needs at least one host");
-        let parsed = hosts.iter().map(|host| zooid_pki::names::hosts(host));
+        let parsed = hosts.iter().map(|host| crate::pki::names::hosts(host));
         let hosts: Vec<_> = parsed
             .collect::<Result<_, _>>()
             .map_err(anyhow::Error::msg)?;
@@ -173,13 +173,13 @@ impl NewEnsemble {
         })
     }
 
-    fn issue_certificates(&self, dir: &Path) -> Result<zooid_pki::GeneratedFiles> {
-        zooid_pki::init(&InitOptions {
+    fn issue_certificates(&self, dir: &Path) -> Result<crate::pki::GeneratedFiles> {
+        crate::pki::init(&InitOptions {
             dir: dir.join("tls"),
             members: Vec::from_iter(self.hosts.iter().cloned().map(CertificateSubject::Member)),
             clients: vec![CertificateSubject::Client(ADMINISTRATOR.to_owned())],
             ensemble: None,
-            days: zooid_pki::DEFAULT_VALIDITY_DAYS,
+            days: crate::pki::DEFAULT_VALIDITY_DAYS,
             key_kind: KeyKind::Ec,
             renew: false,
         })
@@ -191,7 +191,7 @@ impl NewEnsemble {
         if self.tls {
             let path = |name| self.config_dir.join(name).display().to_string();
             text += "\n";
-            text += &zooid_pki::store_settings(&path("member.pem"), &path("ca.pem"));
+            text += &crate::pki::store_settings(&path("member.pem"), &path("ca.pem"));
             text += "# The HTTP port accepts HTTPS too.\nadmin.portUnification=true\n";
             text +=
                 "# No client can take over the session of another.\nsession.secretPasswords=true\n";
@@ -222,7 +222,7 @@ impl NewEnsemble {
 
     fn client_port(&self) -> u16 {
         match self.tls {
-            true => zooid_pki::CLIENT_PORT,
+            true => crate::pki::CLIENT_PORT,
             false => CLIENT_PORT,
         }
     }

@@ -50,7 +50,7 @@ const RULES: &[Rule] = &[
         "bench book capacity changes console disasters guides interface link link-kafka macos members packages policy \
          prometheus repair replay security shell soak"),
     rule("crates/kafka/src", "book interface link-kafka packages"),
-    rule("crates/dns/src crates/dns-server/src crates/cli/src/dns.rs",
+    rule("crates/dns/src crates/cli/src/dns.rs",
         "book commands dns fuzz guides interface macos replay"),
     rule("crates/mount/src crates/cli/src/mount.rs", "book capacity guides interface macos mount replay"),
     rule("crates/template/src", "book capacity commands guides interface macos replay scripts"),

@@ -87,12 +87,8 @@ pub(super) const LAYERS: &[Layer] = &[
         pure("zab", &["proto"],
             "election, synchronisation, broadcast and reconfiguration"),
         pure("node", &["proto", "config", "sasl", "tree", "zab", "store"],
-            "one server: connections, sessions, request checks, transactions, reads, disk steps")
+            "one server: connections, sessions, request checks, transactions, reads, disk steps, the streams of ClickHouse's client")
             .tests_use(&["sim"]),
-        pure("dns", &["proto"],
-            "DNS responses from a list of services"),
-        pure("keeper-codec", &[],
-            "translates the compressed, 64-bit xid and tracing streams of ClickHouse's client to ordinary frames"),
     ] },
     Layer { name: "Shared libraries", about: "Provide the transports and formats that both servers and tools use.", crates: &[
         ordinary("model", &["proto"],
@@ -114,7 +110,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "loopback ports that concurrent tests do not share"),
     ] },
     Layer { name: "Runtime and client", about: "Run the two ends of a session on sockets and threads.", crates: &[
-        ordinary("runtime", &["backup", "config", "health", "http", "keeper-codec", "kerberos", "model", "node",
+        ordinary("runtime", &["backup", "config", "health", "http", "kerberos", "model", "node",
                 "proto", "sasl", "store", "tls", "tree", "zab"],
             "sockets, threads, startup, four-letter words, metrics, audit log, continuous backup")
             .tests_use(&["ports"]),
@@ -134,13 +130,9 @@ pub(super) const LAYERS: &[Layer] = &[
             "one reader of log and backup, the effects of a transaction, the tree at a point in time, diff, undo"),
         ordinary("probe", &["client", "config", "health", "http", "proto", "tls"],
             "collects the reports of servers"),
-        ordinary("pki", &["config", "proto", "runtime", "store", "tls"],
-            "certificate issuing and TLS diagnosis"),
-        ordinary("inspect", &["history", "model", "proto", "runtime", "store"],
-            "dumps and repairs of snapshots and logs"),
-        ordinary("ops", &["backup", "client", "config", "health", "history", "http", "model", "node", "pki", "probe",
+        ordinary("ops", &["backup", "client", "config", "health", "history", "http", "model", "node", "probe",
                 "proto", "runtime", "sasl", "store", "subtree", "tls", "tree", "zab"],
-            "operator procedures, such as init, membership changes, reload, backup, restore, recover and migrate"),
+            "operator procedures, such as init, membership changes, reload, backup, restore, recover, migrate, certificates and the dumps of data files"),
         ordinary("link", &["client", "http", "model", "proto", "recipes", "subtree", "tls"],
             "replication to another ensemble, with supervisor and switchover")
             .tests_use(&["test"]),
@@ -149,8 +141,8 @@ pub(super) const LAYERS: &[Layer] = &[
             .tests_use(&["test"]),
         ordinary("mount", &["client", "proto", "subtree"],
             "a subtree as a FUSE file system: version-checked saves, and cache invalidation by a watch"),
-        ordinary("dns-server", &["client", "dns", "http", "recipes"],
-            "the DNS sockets and the service cache"),
+        ordinary("dns", &["client", "http", "proto", "recipes"],
+            "DNS responses from a list of services; the sockets and the service cache"),
         ordinary("bench", &["proto", "client"],
             "the load generator and the minimal server")
             .tests_use(&["ports"]),
@@ -163,8 +155,7 @@ pub(super) const LAYERS: &[Layer] = &[
                 "proto", "runtime", "store", "tls", "tree", "zab"],
             "the runtime plus the HTTP application: AdminServer, `/v1`, console")
             .tests_use(&["ports"]),
-        ordinary("cli", &["allocator", "backup", "bench", "client", "config", "dns", "dns-server", "health", "history", "http",
-                "inspect", "link", "model", "mount", "node", "ops", "options", "pki", "probe", "proto", "recipes",
+        ordinary("cli", &["allocator", "backup", "bench", "client", "config", "dns", "health", "history", "http", "link", "model", "mount", "node", "ops", "options", "probe", "proto", "recipes",
                 "runtime", "sasl", "server", "store", "subtree", "template", "tls", "tree"],
             "the `zooid` binary: arguments, terminal output, the shell, child processes")
             .tests_use(&["ports"]),
@@ -185,7 +176,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "instruction counts of server components"),
         ordinary("differential", &["proto"],
             "compares replies with those of Apache ZooKeeper"),
-        ordinary("fuzz", &["config", "dns", "keeper-codec", "node", "proto", "sasl", "store", "tls", "tree"],
+        ordinary("fuzz", &["config", "dns", "node", "proto", "sasl", "store", "tls", "tree"],
             "sends malformed input to the parsers"),
         ordinary("xtask", &[],
             "the commands of `cargo xtask`"),
@@ -203,8 +194,6 @@ const PURE_LIBRARIES: &[&str] = &[
     "foldhash",
     "hashbrown",
     "hex",
-    // Its random numbers are only used by clients, not by servers.
-    "hickory-proto",
     "hmac",
     "lz4_flex",
     "md-5",

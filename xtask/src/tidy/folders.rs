@@ -44,6 +44,7 @@ const NODE_LAYOUT: Layout = Layout {
     root: "crates/node/src/",
     order: &[
         "time",
+        "keeper_codec",
         "metrics",
         "protocol",
         "access",

@@ -8,7 +8,7 @@ use super::shared_build::libraries;
 use crate::repo;
 
 /// Their dependencies must be optimised, because they reuse the generic functions that those have compiled.
-const OPTIMISED: [&str; 3] = ["-pzooid-server", "-pzooid-link", "-pzooid-dns-server"];
+const OPTIMISED: [&str; 3] = ["-pzooid-server", "-pzooid-link", "-pzooid-dns"];
 
 pub(super) fn unoptimised_crates() -> Result<Vec<String>> {
     let manifest = fs::read_to_string(repo().join("Cargo.toml"))?;

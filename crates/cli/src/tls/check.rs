@@ -9,10 +9,10 @@ use zooid_proto::Secret;
 use zooid_tls::{ClientAuth, Context, Settings, StoreFile, read_password};
 
 use crate::server_config::Properties;
+use zooid_ops::pki::Report;
+use zooid_ops::pki::check::{address, file, is_configuration, server};
 use zooid_options::context::ContextFile;
 use zooid_options::{TlsFileArgs, context_file_path};
-use zooid_pki::Report;
-use zooid_pki::check::{address, file, is_configuration, server};
 
 /// Diagnose TLS failures and report when certificates expire.
 ///
@@ -64,7 +64,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode> {
         if path.exists() {
             if is_configuration(path) {
                 let (sources, _) = args.properties.sources(Some(path.to_owned()));
-                zooid_pki::check_config(path, sources, &mut report);
+                zooid_ops::pki::check_config(path, sources, &mut report);
             } else {
                 file(path, password.clone(), &mut report);
             }

@@ -8,8 +8,8 @@ use anyhow::Result;
 use clap::Args;
 use jiff::Timestamp;
 
-use zooid_pki::names::{client, member};
-use zooid_pki::{CLIENT_PORT, CertificateSubject, GeneratedFiles, InitOptions, KeyKind};
+use zooid_ops::pki::names::{client, member};
+use zooid_ops::pki::{CLIENT_PORT, CertificateSubject, GeneratedFiles, InitOptions, KeyKind};
 
 /// Create a CA and issue certificates for members and clients.
 ///
@@ -32,7 +32,7 @@ pub(super) struct InitArgs {
     #[arg(long, value_name = "DIR", requires = "member")]
     ensemble: Option<PathBuf>,
     /// Validity period of the certificates.
-    #[arg(long, value_name = "DAYS", default_value_t = zooid_pki::DEFAULT_VALIDITY_DAYS)]
+    #[arg(long, value_name = "DAYS", default_value_t = zooid_ops::pki::DEFAULT_VALIDITY_DAYS)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
     /// Generate RSA keys, for clients that do not support elliptic curves.
@@ -53,7 +53,7 @@ pub(super) fn run(args: &InitArgs) -> Result<ExitCode> {
             continue;
         };
         match (
-            zooid_pki::omitted_names(&args.dir, names),
+            zooid_ops::pki::omitted_names(&args.dir, names),
             args.replace_names,
         ) {
             (omitted, false) => names.extend(omitted?),
@@ -65,7 +65,7 @@ pub(super) fn run(args: &InitArgs) -> Result<ExitCode> {
             _ => {}
         }
     }
-    let outcome = zooid_pki::init(&InitOptions {
+    let outcome = zooid_ops::pki::init(&InitOptions {
         dir: args.dir.clone(),
         members,
         clients: args.client.clone(),
@@ -130,7 +130,7 @@ fn describe(outcome: &GeneratedFiles, is_renewal: bool) -> Result<String> {
         match holder {
             CertificateSubject::Member(_) if start.is_some() => {}
             CertificateSubject::Member(names) => {
-                let settings = zooid_pki::settings(CLIENT_PORT, &own, &ca);
+                let settings = zooid_ops::pki::settings(CLIENT_PORT, &own, &ca);
                 write!(text, "\nzoo.cfg of {}:\n{settings}", names[0])?;
             }
             CertificateSubject::Client(name) => write!(

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use zooid_inspect::Thresholds;
+use zooid_ops::inspect::Thresholds;
 
 use super::stdout;
 use crate::memory_args::MemoryArgs;
@@ -58,7 +58,7 @@ pub(crate) struct CompareArgs {
 pub(super) fn run(args: &CompareArgs) -> anyhow::Result<ExitCode> {
     let _watchdog = args.memory.watch(1);
     if args.changes {
-        zooid_inspect::changed_nodes(&args.left, &args.right, &mut stdout())?;
+        zooid_ops::inspect::changed_nodes(&args.left, &args.right, &mut stdout())?;
     } else {
         let thresholds = Thresholds {
             bytes: args.bytes.unwrap_or(0),
@@ -66,7 +66,13 @@ pub(super) fn run(args: &CompareArgs) -> anyhow::Result<ExitCode> {
             debug: args.debug,
         };
         let input = args.interactive.then(|| std::io::stdin().lock());
-        zooid_inspect::compare_sizes(&args.left, &args.right, thresholds, input, &mut stdout())?;
+        zooid_ops::inspect::compare_sizes(
+            &args.left,
+            &args.right,
+            thresholds,
+            input,
+            &mut stdout(),
+        )?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -11,7 +11,7 @@ mod txnlog;
 use crate::output::stdout;
 use std::io::{self};
 use std::process::ExitCode;
-use zooid_inspect::Format;
+use zooid_ops::inspect::Format;
 
 use clap::Subcommand;
 use zooid_server::StartError;

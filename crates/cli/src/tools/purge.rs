@@ -16,7 +16,7 @@ use zooid_store::{DataDirs, FileSystem, OsFileSystem, StoreError, purge};
 use super::stdout;
 use crate::output::{print_error, printed};
 use crate::server_config::{self, Properties};
-use zooid_inspect::format::{MEDIUM, time};
+use zooid_ops::inspect::format::{MEDIUM, time};
 
 /// Delete old snapshots and logs (zkCleanup.sh).
 ///

@@ -59,10 +59,13 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
     let _watchdog = args.memory.watch(1);
     let mut out = stdout();
     match args.ncdu {
-        true => zooid_inspect::ncdu(path, &mut out)?,
-        false => {
-            zooid_inspect::dump_snapshot(path, format(args.json, args.csv), args.data, &mut out)?
-        }
+        true => zooid_ops::inspect::ncdu(path, &mut out)?,
+        false => zooid_ops::inspect::dump_snapshot(
+            path,
+            format(args.json, args.csv),
+            args.data,
+            &mut out,
+        )?,
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)
@@ -88,6 +91,6 @@ pub(crate) struct SummaryArgs {
 
 pub(super) fn summary(args: &SummaryArgs) -> anyhow::Result<ExitCode> {
     let _watchdog = args.memory.watch(1);
-    zooid_inspect::summary(&args.file, &args.start, args.depth, &mut stdout())?;
+    zooid_ops::inspect::summary(&args.file, &args.start, args.depth, &mut stdout())?;
     Ok(ExitCode::SUCCESS)
 }

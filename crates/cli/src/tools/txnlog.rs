@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Args;
-use zooid_inspect::{LogDump, RepairDecision};
+use zooid_ops::inspect::{LogDump, RepairDecision};
 
 use super::{format, stdout};
 use crate::output::print_error;
@@ -65,13 +65,18 @@ pub(super) fn run(args: &TxnLogArgs) -> anyhow::Result<ExitCode> {
     let is_intact = if let Some(zxid) = args.zxid.filter(|_| args.chop) {
         advise(
             &args.file,
-            &zooid_inspect::chop(&args.file, zxid, &mut out)?,
+            &zooid_ops::inspect::chop(&args.file, zxid, &mut out)?,
         );
         true
     } else if args.recover {
         let decide = |out: &mut _, entry: &str| decide(args.yes, out, entry);
-        let repaired =
-            zooid_inspect::fix_checksums(&args.file, args.verbose, &mut out, decide, &mut warn)?;
+        let repaired = zooid_ops::inspect::fix_checksums(
+            &args.file,
+            args.verbose,
+            &mut out,
+            decide,
+            &mut warn,
+        )?;
         match &repaired {
             Some(repaired) => advise(&args.file, &repaired.path),
             None => print_error("Recovery aborted."),
@@ -84,7 +89,7 @@ pub(super) fn run(args: &TxnLogArgs) -> anyhow::Result<ExitCode> {
             to: args.to,
             format: format(args.json, args.csv),
         };
-        zooid_inspect::dump_log(&dump, &mut out, &mut warn)?
+        zooid_ops::inspect::dump_log(&dump, &mut out, &mut warn)?
     };
     Ok(ExitCode::from(u8::from(!is_intact)))
 }

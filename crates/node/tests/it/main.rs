@@ -3,5 +3,6 @@
 mod digests;
 mod ensemble;
 mod fixtures;
+mod keeper_codec;
 mod standalone;
 mod support;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use crate::pki::{InitOptions, KeyKind};
 use anyhow::{Context as _, Error, ensure};
 use zooid_config::Member;
-use zooid_pki::{InitOptions, KeyKind};
 use zooid_runtime::control::export_settings::SettingsTemplate;
 
 /// Returns the key store settings of the listeners that trust the CA in `dir`.
@@ -34,18 +34,18 @@ pub(super) fn trusting_listeners(
 /// Returns the member's key and chain in PEM format. It issues them unless `dir` has them.
 pub(super) fn obtain(dir: &Path, member: &Member) -> anyhow::Result<String> {
     let hosts = Vec::from_iter(member.addresses.iter().map(|it| it.host.as_str()));
-    let subject = zooid_pki::names::member(&hosts.join(",")).map_err(Error::msg)?;
-    let name = zooid_pki::names::hosts(hosts[0])
+    let subject = crate::pki::names::member(&hosts.join(",")).map_err(Error::msg)?;
+    let name = crate::pki::names::hosts(hosts[0])
         .map_err(Error::msg)?
         .remove(0);
     let path = dir.join(format!("{}.pem", name.replace(':', "_")));
     if !path.exists() {
-        zooid_pki::init(&InitOptions {
+        crate::pki::init(&InitOptions {
             dir: dir.to_owned(),
             members: vec![subject],
             clients: Vec::new(),
             ensemble: None,
-            days: zooid_pki::DEFAULT_VALIDITY_DAYS,
+            days: crate::pki::DEFAULT_VALIDITY_DAYS,
             key_kind: KeyKind::Ec,
             renew: false,
         })?;

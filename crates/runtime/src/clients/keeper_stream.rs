@@ -4,7 +4,7 @@
 use crate::net::filtered_socket::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
 use bytes::{Buf, BytesMut};
 use std::io;
-use zooid_keeper_codec::{Codec, DETECTION_BYTES};
+use zooid_node::keeper_codec::{Codec, DETECTION_BYTES};
 use zooid_proto::filter::FilterError;
 
 /// The stream format of one client connection.

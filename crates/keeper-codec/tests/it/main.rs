@@ -1,3 +1,0 @@
-//! The integration tests of `zooid-keeper-codec`.
-
-mod codec;
