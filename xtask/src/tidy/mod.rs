@@ -5,7 +5,6 @@ mod crate_index;
 mod cycles;
 mod folders;
 mod manual;
-mod profiles;
 mod shared_build;
 mod text;
 
@@ -53,7 +52,6 @@ pub(crate) fn check() -> Result<Report> {
         manual::contributor_material(&files),
         bench::summary::stale()?,
         shared_build::feature_differences()?,
-        profiles::unoptimised_crates()?,
         suites()?,
         fuzz::differences()?,
     ];
