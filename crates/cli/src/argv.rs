@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 
 use zooid_options::ConnectionArgs;
 
+use crate::client::shell;
 use crate::help::DATA_COMMANDS;
-use crate::text::without_trailing_slash;
-use crate::{container, shell, tools};
+use crate::server::container;
+use crate::storage::tools;
+use crate::terminal::text::without_trailing_slash;
 
 /// Returns the arguments in the form that the parser expects.
 pub(crate) fn normalize(mut words: Vec<OsString>) -> Vec<OsString> {

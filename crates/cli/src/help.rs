@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use clap::{Arg, ArgAction, Args as _, Command};
 
-use crate::target::TargetArgs;
+use crate::shared::target::TargetArgs;
 
 /// A heading, and the name and summary of each of its commands.
 type CommandGroup = (&'static str, &'static [(&'static str, &'static str)]);

@@ -3,64 +3,17 @@
 // The print macros panic when the output is closed or full.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
-mod admin;
-mod admin_args;
-mod advice;
 mod argv;
-mod backup;
-mod bench;
-mod changes;
-mod check_config;
-mod container;
-mod context;
-mod context_update;
-mod dev;
-mod dns;
-mod doctor;
-mod du;
-mod ensemble;
-mod executor;
+mod client;
+mod cluster;
 mod help;
-mod history;
-mod init;
-mod limit;
-mod link;
-mod logging;
-mod member;
-mod memory_args;
-mod migrate;
-mod mount;
-mod output;
-mod passwd;
-mod peers;
-mod progress;
-mod prompt;
-mod rebalance;
-mod recipes;
-mod recover;
-mod reload;
-mod reload_args;
-mod repair_output;
-mod reset;
-mod restore;
-mod retry;
+mod security;
 mod self_docs;
-mod serve;
+mod server;
 mod server_args;
-mod server_config;
-mod session;
-mod shell;
-mod signals;
-mod status;
-mod subtree_acl;
-mod target;
-mod text;
-mod tls;
-mod tools;
-mod top;
-mod transfer_leader;
-mod truncate;
-mod verify;
+mod shared;
+mod storage;
+mod terminal;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -68,10 +21,10 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{Args as _, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use container::probe::{self, Question};
-use output::exit_code;
+use server::container::probe::{self, Question};
 use server_args::{CheckConfigArgs, VerifyArgs};
-use server_config::ServeArgs;
+use shared::server_config::ServeArgs;
+use terminal::output::exit_code;
 
 /// A drop-in replacement for the Apache ZooKeeper 3.9.5 server.
 ///
@@ -90,19 +43,19 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Serve(ServeArgs),
-    Init(init::InitArgs),
-    Dev(dev::DevArgs),
+    Init(server::init::InitArgs),
+    Dev(server::dev::DevArgs),
     /// Run one member of `zooid dev`.
     #[command(hide = true)]
     DevMember(ServeArgs),
     CheckConfig(CheckConfigArgs),
     Verify(VerifyArgs),
-    Truncate(truncate::TruncateArgs),
-    Cli(shell::ShellArgs),
-    Bench(bench::BenchArgs),
-    Migrate(migrate::MigrateArgs),
-    Status(status::StatusArgs),
-    Doctor(doctor::DoctorArgs),
+    Truncate(storage::truncate::TruncateArgs),
+    Cli(client::shell::ShellArgs),
+    Bench(client::bench::BenchArgs),
+    Migrate(cluster::migrate::MigrateArgs),
+    Status(cluster::status::StatusArgs),
+    Doctor(cluster::doctor::DoctorArgs),
     /// Liveness probe.
     ///
     /// The exit code is 0 if the server responds, even without a quorum, and 1 otherwise.
@@ -115,40 +68,40 @@ enum Command {
     ///
     /// Use it in a scale-down hook. The server keeps running, and rejoins at its next start with --peers. The exit code
     /// is 0 if it has left, and 1 otherwise.
-    Leave(container::leave::LeaveArgs),
-    Member(member::MemberArgs),
-    TransferLeader(transfer_leader::TransferLeaderArgs),
-    Du(du::DuArgs),
-    Recover(recover::RecoverArgs),
-    Reset(reset::ResetArgs),
-    Restore(restore::RestoreArgs),
-    Top(top::TopArgs),
-    Limit(limit::LimitArgs),
-    SubtreeAcl(subtree_acl::SubtreeAclArgs),
-    Admin(admin::AdminCommandArgs),
-    Session(session::SessionArgs),
-    Rebalance(rebalance::RebalanceArgs),
-    Backup(backup::BackupArgs),
-    Changes(changes::ChangesArgs),
-    Link(link::LinkArgs),
-    Tls(tls::TlsArgs),
-    Reload(reload::ReloadArgs),
-    User(passwd::UserArgs),
-    Passwd(passwd::PasswdArgs),
-    Dns(dns::DnsArgs),
-    Mount(mount::MountArgs),
-    Context(context::ContextArgs),
+    Leave(server::container::leave::LeaveArgs),
+    Member(cluster::member::MemberArgs),
+    TransferLeader(cluster::transfer_leader::TransferLeaderArgs),
+    Du(client::du::DuArgs),
+    Recover(storage::recover::RecoverArgs),
+    Reset(storage::reset::ResetArgs),
+    Restore(storage::restore::RestoreArgs),
+    Top(cluster::top::TopArgs),
+    Limit(security::limit::LimitArgs),
+    SubtreeAcl(security::subtree_acl::SubtreeAclArgs),
+    Admin(security::admin::AdminCommandArgs),
+    Session(cluster::session::SessionArgs),
+    Rebalance(cluster::rebalance::RebalanceArgs),
+    Backup(storage::backup::BackupArgs),
+    Changes(client::changes::ChangesArgs),
+    Link(client::link::LinkArgs),
+    Tls(security::tls::TlsArgs),
+    Reload(cluster::reload::ReloadArgs),
+    User(security::passwd::UserArgs),
+    Passwd(security::passwd::PasswdArgs),
+    Dns(client::dns::DnsArgs),
+    Mount(client::mount::MountArgs),
+    Context(client::context::ContextArgs),
     Completions(self_docs::CompletionsArgs),
     Version(self_docs::VersionArgs),
     /// Write the manual pages into a directory.
     #[command(hide = true)]
     ManPages(self_docs::ManPagesArgs),
     #[command(flatten)]
-    History(history::HistoryCommand),
+    History(storage::history::HistoryCommand),
     #[command(flatten)]
-    Recipe(recipes::RecipeCommand),
+    Recipe(client::recipes::RecipeCommand),
     #[command(flatten)]
-    Tool(tools::Tool),
+    Tool(storage::tools::Tool),
 }
 
 fn command() -> clap::Command {
@@ -170,7 +123,9 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
             serve,
         });
     }
-    if let Some(name) = words.get(1).filter(|name| shell::is_server_command(name))
+    if let Some(name) = words
+        .get(1)
+        .filter(|name| client::shell::is_server_command(name))
         && command().find_subcommand(name).is_none()
     {
         let name = name.display();
@@ -197,7 +152,8 @@ fn main() -> ExitCode {
             let _ = error.print();
             ExitCode::from(match words.get(1) {
                 _ if !error.use_stderr() => 0,
-                name => recipes::usage_code(name).unwrap_or_else(|| tools::usage_code(name)),
+                name => client::recipes::usage_code(name)
+                    .unwrap_or_else(|| storage::tools::usage_code(name)),
             })
         }
     }
@@ -206,51 +162,51 @@ fn main() -> ExitCode {
 fn run(selected: Command) -> anyhow::Result<ExitCode> {
     match selected {
         Command::Serve(args) => Ok(args.run()),
-        Command::Init(args) => init::run(&args),
-        Command::Dev(args) => dev::run(&args),
+        Command::Init(args) => server::init::run(&args),
+        Command::Dev(args) => server::dev::run(&args),
         Command::DevMember(args) => {
             zooid_ops::dev::exit_with_parent();
             Ok(args.run())
         }
         Command::CheckConfig(args) => Ok(args.run()),
         Command::Verify(args) => Ok(args.run()),
-        Command::Truncate(args) => truncate::run(args),
-        Command::Cli(args) => shell::run(args),
-        Command::Bench(args) => bench::run(args),
-        Command::Migrate(args) => migrate::run(args),
-        Command::Status(args) => status::run(args),
-        Command::Doctor(args) => doctor::run(&args),
+        Command::Truncate(args) => storage::truncate::run(args),
+        Command::Cli(args) => client::shell::run(args),
+        Command::Bench(args) => client::bench::run(args),
+        Command::Migrate(args) => cluster::migrate::run(args),
+        Command::Status(args) => cluster::status::run(args),
+        Command::Doctor(args) => cluster::doctor::run(&args),
         Command::Live(args) => probe::run(Question::Live, args),
         Command::Ready(args) => probe::run(Question::Ready, args),
-        Command::Leave(args) => container::leave::run(args),
-        Command::Member(args) => member::run(args),
-        Command::TransferLeader(args) => transfer_leader::run(&args),
-        Command::Du(args) => du::run(args),
-        Command::Recover(args) => recover::run(&args),
-        Command::Reset(args) => reset::run(args),
-        Command::Restore(args) => restore::run(&args),
-        Command::Top(args) => top::run(args),
-        Command::Limit(args) => limit::run(args),
-        Command::SubtreeAcl(args) => subtree_acl::run(args),
-        Command::Admin(args) => admin::run(args),
-        Command::Session(args) => session::run(args),
-        Command::Rebalance(args) => rebalance::run(&args),
-        Command::Backup(args) => backup::run(args),
-        Command::Changes(args) => changes::run(&args),
-        Command::Link(args) => link::run(&args),
-        Command::Tls(args) => tls::run(args),
-        Command::Reload(args) => reload::run(args).map(|()| ExitCode::SUCCESS),
-        Command::User(args) => passwd::run_user(args).map(|()| ExitCode::SUCCESS),
-        Command::Passwd(args) => passwd::run(&args).map(|()| ExitCode::SUCCESS),
-        Command::Dns(args) => dns::run(&args),
-        Command::Mount(args) => mount::run(args),
-        Command::Context(args) => context::run(args),
+        Command::Leave(args) => server::container::leave::run(args),
+        Command::Member(args) => cluster::member::run(args),
+        Command::TransferLeader(args) => cluster::transfer_leader::run(&args),
+        Command::Du(args) => client::du::run(args),
+        Command::Recover(args) => storage::recover::run(&args),
+        Command::Reset(args) => storage::reset::run(args),
+        Command::Restore(args) => storage::restore::run(&args),
+        Command::Top(args) => cluster::top::run(args),
+        Command::Limit(args) => security::limit::run(args),
+        Command::SubtreeAcl(args) => security::subtree_acl::run(args),
+        Command::Admin(args) => security::admin::run(args),
+        Command::Session(args) => cluster::session::run(args),
+        Command::Rebalance(args) => cluster::rebalance::run(&args),
+        Command::Backup(args) => storage::backup::run(args),
+        Command::Changes(args) => client::changes::run(&args),
+        Command::Link(args) => client::link::run(&args),
+        Command::Tls(args) => security::tls::run(args),
+        Command::Reload(args) => cluster::reload::run(args).map(|()| ExitCode::SUCCESS),
+        Command::User(args) => security::passwd::run_user(args).map(|()| ExitCode::SUCCESS),
+        Command::Passwd(args) => security::passwd::run(&args).map(|()| ExitCode::SUCCESS),
+        Command::Dns(args) => client::dns::run(&args),
+        Command::Mount(args) => client::mount::run(args),
+        Command::Context(args) => client::context::run(args),
         Command::Completions(args) => self_docs::completions(&args, command()),
         Command::Version(args) => self_docs::version(&args),
         Command::ManPages(args) => self_docs::man(&args, command()),
-        Command::History(args) => history::run(args),
-        Command::Recipe(args) => Ok(recipes::run(&args)),
-        Command::Tool(args) => tools::run(args),
+        Command::History(args) => storage::history::run(args),
+        Command::Recipe(args) => Ok(client::recipes::run(&args)),
+        Command::Tool(args) => storage::tools::run(args),
     }
 }
 

@@ -8,7 +8,7 @@ use clap::{Args, Command};
 use clap_complete::Shell;
 use serde::Serialize;
 
-use crate::output;
+use crate::terminal::output;
 
 #[derive(Args)]
 pub(crate) struct CompletionsArgs {

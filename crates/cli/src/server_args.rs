@@ -7,12 +7,14 @@ use clap::Args;
 use rustix::fs::Mode;
 use zooid_config::ConfigSources;
 use zooid_ops::container::implied_config_path;
-use zooid_ops::reset::Reset;
+use zooid_ops::storage::reset::Reset;
 use zooid_ops::{java_env, membership};
 
-use crate::memory_args::MemoryArgs;
-use crate::server_config::{Properties, ServeArgs};
-use crate::{check_config, output, serve, verify};
+use crate::server::{check_config, serve};
+use crate::shared::memory_args::MemoryArgs;
+use crate::shared::server_config::{Properties, ServeArgs};
+use crate::storage::verify;
+use crate::terminal::output;
 
 impl ServeArgs {
     pub(crate) fn run(mut self) -> ExitCode {
@@ -32,7 +34,9 @@ impl ServeArgs {
         if let Some(umask) = run_scripts(&mut sources) {
             rustix::process::umask(umask);
         }
-        match resume_pending(&sources).and_then(|()| crate::peers::prepare(&peers, &mut sources)) {
+        match resume_pending(&sources)
+            .and_then(|()| crate::shared::peers::prepare(&peers, &mut sources))
+        {
             Ok(Ok(())) => serve::run(sources, level.or(environment_level)),
             Ok(Err(stopped)) => stopped,
             Err(error) => fail(&error),
@@ -63,7 +67,7 @@ fn resume_pending(sources: &ConfigSources) -> anyhow::Result<()> {
     }
     config
         .iter()
-        .try_for_each(|it| zooid_ops::reset::Reset::new(it).finish_at_start())
+        .try_for_each(|it| zooid_ops::storage::reset::Reset::new(it).finish_at_start())
 }
 
 /// Adds the settings of the server's environment scripts, and returns their umask.

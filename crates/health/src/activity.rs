@@ -7,7 +7,7 @@ use serde::Serialize;
 use zooid_proto::address;
 
 use crate::ensemble::MemberSample;
-use crate::report::ServerReport;
+use crate::reports::report::ServerReport;
 use crate::survey::Survey;
 
 const MAX_RANKED: usize = 100;
@@ -383,12 +383,13 @@ mod tests {
             let line = |port: u16| {
                 format!(" /10.0.0.7:{port}[1](queued=0,recved={received},sent=1,sid=0x1,to=4000)\n")
             };
-            crate::report::Clients::parse(&(line(1) + &line(2)))
+            crate::reports::report::Clients::parse(&(line(1) + &line(2)))
         };
         let (mut before, mut now) = (ensemble(), ensemble());
         for (sample, received) in [(&mut before, 10), (&mut now, 110)] {
             change(sample, 1, |report| {
-                report.clients = crate::report::FourLetterReply::Received(clients(received));
+                report.clients =
+                    crate::reports::report::FourLetterReply::Received(clients(received));
             });
         }
         let found = activity(before, now).clients;

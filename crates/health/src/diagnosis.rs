@@ -4,15 +4,15 @@ use serde::Serialize;
 use zooid_proto::address;
 use zooid_proto::zxid::counter;
 
-use crate::access::protects_root;
-use crate::backup::backup_health;
+use crate::checks::access::protects_root;
+use crate::checks::backup::backup_health;
+use crate::checks::resources::{self, Problem};
+use crate::checks::{agreement, integrity};
 use crate::finding::{Finding, Level, merge, worst};
 use crate::quorum::Presence;
-use crate::report::ServerReport;
-use crate::resources::{self, Problem};
+use crate::reports::report::ServerReport;
 use crate::survey::Survey;
 use crate::verdict::{HealthState, Verdict};
-use crate::{agreement, integrity};
 
 /// Every write waits for a log sync.
 const MAX_MEAN_SYNC_MS: f64 = 50.0;
@@ -226,7 +226,7 @@ fn configuration(survey: &Survey, setup: &DiagnosisInputs) -> Check {
                 .is_ok_and(|one| one.conf.get().is_some())
     });
     findings.extend(agreement::settings(survey, Level::Risk));
-    findings.extend(crate::access::findings(survey));
+    findings.extend(crate::checks::access::findings(survey));
     findings.extend(members_without_fast_failover(survey));
     findings.extend(members_with_small_buffer(survey));
     let examined = match (&setup.config_file, compared.count()) {
@@ -350,7 +350,7 @@ fn disk_space(survey: &Survey) -> Check {
     };
     // A member that waits for space may serve no metrics.
     let findings = resources::run(survey, resources::disk_space)
-        .chain(crate::integrity::missing_space(survey));
+        .chain(crate::checks::integrity::missing_space(survey));
     Check::new(
         "disk space",
         describe_members(survey, free, describe),

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::metrics::format_age;
-use crate::report::ServerReport;
+use crate::reports::metrics::format_age;
+use crate::reports::report::ServerReport;
 use crate::survey::Survey;
 
 /// An established leader.
@@ -66,7 +66,7 @@ impl fmt::Display for LastElection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Metrics;
+    use crate::reports::metrics::Metrics;
     use crate::testing::{change, ensemble};
 
     #[test]

@@ -7,7 +7,7 @@ use zooid_model::id::HexId;
 use zooid_proto::members::{Member, Membership, Role};
 use zooid_proto::zxid::{counter, epoch};
 
-use crate::report::{ProbeFailure, ServerReport};
+use crate::reports::report::{ProbeFailure, ServerReport};
 use crate::survey::Survey;
 
 /// The size metrics of an ensemble: a description and the name in `mntr`.

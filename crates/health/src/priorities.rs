@@ -67,7 +67,7 @@ impl fmt::Display for LeaderPriorities {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Metrics;
+    use crate::reports::metrics::Metrics;
     use crate::testing::{change, ensemble};
 
     fn describe(of_follower: &str, of_leader: &str) -> Option<String> {

@@ -6,8 +6,8 @@ use zooid_model::api::integrity::{Integrity, MemberDataState};
 pub use zooid_model::api::members::Presence;
 use zooid_proto::members::{Membership, Role};
 
-use crate::observation::Observation;
-use crate::report::ProbeFailure;
+use crate::reports::observation::Observation;
+use crate::reports::report::ProbeFailure;
 use crate::survey::Survey;
 
 /// The presence of every member.
@@ -39,8 +39,11 @@ impl QuorumStatus {
         let mut presence: BTreeMap<_, _> = all.map(|id| (*id, Presence::Unknown)).collect();
         let mut doubtful = BTreeSet::new();
         let closed = survey.members.iter().zip(&ids);
-        let closed =
-            closed.filter(|(one, _)| one.own.as_ref().is_some_and(crate::access::refuses_clients));
+        let closed = closed.filter(|(one, _)| {
+            one.own
+                .as_ref()
+                .is_some_and(crate::checks::access::refuses_clients)
+        });
         let closed = closed.filter_map(|(_, id)| *id).collect();
         for id in &survey.unknown {
             doubtful.extend(integrity.fault_of(Some(*id), None).map(|_| *id));

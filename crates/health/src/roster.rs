@@ -2,13 +2,13 @@
 
 use zooid_model::api::members::ServerView;
 
-use crate::agreement::{join, voters};
+use crate::checks::agreement::{join, voters};
+use crate::checks::impairments::STALLED;
+use crate::checks::resources::per_directory;
+use crate::checks::successors;
 use crate::ensemble::MemberSample;
-use crate::impairments::STALLED;
 use crate::quorum::{Presence, QuorumStatus};
-use crate::report::ProbeFailure;
-use crate::resources::per_directory;
-use crate::successors;
+use crate::reports::report::ProbeFailure;
 use crate::survey::Survey;
 use crate::verdict::{MemberVerdict, NOT_A_MEMBER, Verdict};
 
@@ -155,7 +155,7 @@ mod tests {
     use zooid_proto::members::Membership;
 
     use super::*;
-    use crate::successors::{DISAGREEMENT, DISTRUST, UNCONFIRMED};
+    use crate::checks::successors::{DISAGREEMENT, DISTRUST, UNCONFIRMED};
     use crate::{HealthState, SelfReport, current_memberships, parse_srvr};
 
     const THREE: &[i64] = &[1, 2, 3];

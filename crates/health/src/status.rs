@@ -6,7 +6,7 @@ use serde::Serialize;
 use zooid_model::api::integrity::Integrity;
 use zooid_model::api::members::ServerView;
 
-use crate::backup::{BackupStatus, backup_health};
+use crate::checks::backup::{BackupStatus, backup_health};
 use crate::elections::{LastElection, last_election};
 use crate::ensemble::{MemberSummary, SIZES};
 use crate::finding::Finding;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use zooid_proto::members::Membership;
 
 use crate::ensemble::MemberSample;
-use crate::observation::Observation;
-use crate::report::ProbeFailure;
-use crate::self_report::SelfReport;
+use crate::reports::observation::Observation;
+use crate::reports::report::ProbeFailure;
+use crate::reports::self_report::SelfReport;
 
 /// Everything that was collected from an ensemble or a standalone server.
 #[derive(Debug, Clone, Default)]

@@ -4,9 +4,9 @@ use zooid_proto::members::Membership;
 
 use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level};
-use crate::metrics::Metrics;
-use crate::observation::Observation;
-use crate::report::{
+use crate::reports::metrics::Metrics;
+use crate::reports::observation::Observation;
+use crate::reports::report::{
     Clients, FourLetterReply, ProbeFailure, ServerImplementation, ServerReport, Version,
 };
 use crate::survey::Survey;

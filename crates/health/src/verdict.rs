@@ -6,15 +6,16 @@ use std::fmt;
 use serde::Serialize;
 use zooid_model::api::integrity::Integrity;
 
-use crate::backup::backup_health;
-use crate::consistency;
+use crate::checks::backup::backup_health;
+use crate::checks::{
+    agreement, consistency, impairments, integrity, resources, successors, whitelist,
+};
 use crate::ensemble::MemberSample;
 use crate::finding::{Finding, Level, merge};
-use crate::observation::Observation;
 use crate::quorum::{Presence, QuorumStatus};
-use crate::report::{ProbeFailure, ServerImplementation};
+use crate::reports::observation::Observation;
+use crate::reports::report::{ProbeFailure, ServerImplementation};
 use crate::survey::Survey;
-use crate::{agreement, impairments, integrity, resources, successors, whitelist};
 
 /// Members are sampled at slightly different times, so a smaller lag is not significant.
 const MAX_LAG: i64 = 1000;
@@ -109,7 +110,7 @@ impl Survey {
             findings.extend(agreement::memberships(self));
             findings.extend(replication(self, &quorum, &members));
             findings.extend(agreement::outsiders(self));
-            findings.extend(crate::access::findings(self));
+            findings.extend(crate::checks::access::findings(self));
             findings.extend(agreement::settings(self, Level::Note));
         }
         findings.extend(self.strays.iter().map(|address| {
@@ -126,7 +127,7 @@ impl Survey {
         findings.extend(backup_health(self).iter().flat_map(|it| it.findings()));
         findings.extend(whitelist::missing_metrics(self));
         findings.extend(agreement::outdated_members(self));
-        findings.extend(crate::limits::findings(self));
+        findings.extend(crate::checks::limits::findings(self));
         if findings.iter().all(|one| !one.level.is_warning()) {
             findings.extend(indispensable_voter(self, &quorum, &members));
         }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use zooid_proto::members::Membership;
 
+use crate::checks::resources::is_set;
 use crate::elections::Leadership;
-use crate::quorum_report::{MemberReport, QuorumReport};
-use crate::resources::is_set;
-use crate::self_report::SelfReport;
+use crate::reports::quorum_report::{MemberReport, QuorumReport};
+use crate::reports::self_report::SelfReport;
 use crate::survey::Survey;
 
 /// A leader's account of the voters.
@@ -141,9 +141,9 @@ pub(crate) fn lacks_heartbeats(one: (i64, &MemberReport), other: (i64, &MemberRe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observation::Observation;
+    use crate::reports::observation::Observation;
+    use crate::reports::wait::{Wait, WaitReason};
     use crate::survey::SurveyBuilder;
-    use crate::wait::{Wait, WaitReason};
     use crate::{HealthState, ProbeFailure, Verdict};
 
     const FAILURES: [fn(String) -> ProbeFailure; 4] = [
@@ -195,7 +195,7 @@ mod tests {
                 own.set_membership(membership.clone(), true);
                 let head = match own.has_leader() {
                     true => format!("Zookeeper version: 3.9.5\nZxid: 0x1\nMode: {state}\n"),
-                    false => format!("{}\n", crate::report::NOT_SERVING),
+                    false => format!("{}\n", crate::reports::report::NOT_SERVING),
                 };
                 member = Observation::parse(&address, &(head + &own.line()));
             }

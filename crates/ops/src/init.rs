@@ -13,7 +13,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use zooid_store::AtomicFile;
 use zooid_store::layout::INITIALIZE;
 
-use crate::{credentials, shell};
+use crate::access::credentials;
+use crate::shell;
 
 /// The name of the first administrator, and of its client certificate.
 const ADMINISTRATOR: &str = "admin";

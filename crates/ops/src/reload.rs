@@ -22,8 +22,8 @@ use zooid_runtime::control::reload::{ApplyReload, PlanReload, RevertReload};
 pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, UserEdit};
 use zooid_runtime::{CommitPolicy, FinishReload, ListUsers, PolicyPlan};
 
+use crate::access::policy_views::PolicyViews;
 use crate::administrator::{Administrator, CallError, Member};
-use crate::policy_views::PolicyViews;
 
 /// The members that a reload changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

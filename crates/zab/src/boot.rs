@@ -4,7 +4,7 @@ use zooid_proto::members::Member;
 use zooid_proto::provenance::{Position, Provenance};
 
 use crate::io::{Proposal, Sid};
-use crate::own_hosts::IsLocalFn;
+use crate::membership::own_hosts::IsLocalFn;
 
 /// Settings that are fixed for the lifetime of the server.
 #[derive(Debug, Clone)]

@@ -327,7 +327,7 @@ def electing(d):
 
 
 def test_every_reason_has_a_case():
-    variants = re.search(r"enum WaitReason \{(.*?)\n\}", Path(REPO, "crates/health/src/wait.rs").read_text(), re.S)[1]
+    variants = re.search(r"enum WaitReason \{(.*?)\n\}", Path(REPO, "crates/health/src/reports/wait.rs").read_text(), re.S)[1]
     names = {re.sub("(?<=.)(?=[A-Z])", "_", name).lower() for name in re.findall(r"^    ([A-Z]\w+)", variants, re.MULTILINE)}
     assert names - {"unknown"} == set(CASES)
 

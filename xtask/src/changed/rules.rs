@@ -43,18 +43,18 @@ const RULES: &[Rule] = &[
     rule("fuzz/corpus fuzz/fuzz_targets fuzz/src xtask/src/fuzz.rs", "fuzz"),
     rule("python/src python/tests python/zooid", "availability interface macos wheel"),
 
-    rule("crates/backup/src crates/runtime/src/backup crates/ops/src/restore crates/cli/src/backup crates/cli/src/restore",
+    rule("crates/backup/src crates/runtime/src/backup crates/ops/src/restore crates/cli/src/storage/backup crates/cli/src/storage/restore",
         "backup beside book capacity changes chart console disasters formats guides health interface link link-kafka \
          macos members operators packages partitions policy prometheus reconfig repair replay security soak"),
-    rule("crates/link/src crates/cli/src/link crates/cli/src/changes",
+    rule("crates/link/src crates/cli/src/client/link crates/cli/src/client/changes",
         "bench book capacity changes console disasters guides interface link link-kafka macos members packages policy \
          prometheus repair replay security shell soak"),
     rule("crates/kafka/src", "book interface link-kafka packages"),
-    rule("crates/dns/src crates/cli/src/dns.rs",
+    rule("crates/dns/src crates/cli/src/client/dns.rs",
         "book commands dns fuzz guides interface macos replay"),
-    rule("crates/mount/src crates/cli/src/mount.rs", "book capacity guides interface macos mount replay"),
+    rule("crates/mount/src crates/cli/src/client/mount.rs", "book capacity guides interface macos mount replay"),
     rule("crates/template/src", "book capacity commands guides interface macos replay scripts"),
-    rule("crates/ops/src/migrate crates/cli/src/migrate",
+    rule("crates/ops/src/migrate crates/cli/src/cluster/migrate",
         "book capacity guides interface macos members migrate operators policy replay sample-310 shell soak"),
 ];
 

@@ -9,28 +9,8 @@ use super::text::File;
 const CONSOLE: &str = "console/src/";
 const CLI: &str = "crates/cli/src/";
 
-/// The top-level modules of the binary that commands share. Every other one is a command.
-const CLI_SHARED: &[&str] = &[
-    "admin_args",
-    "advice",
-    "context_update",
-    "ensemble",
-    "executor",
-    "help",
-    "logging",
-    "memory_args",
-    "output",
-    "peers",
-    "progress",
-    "prompt",
-    "reload_args",
-    "repair_output",
-    "retry",
-    "server_config",
-    "signals",
-    "target",
-    "text",
-];
+/// The top-level modules of the binary that commands share. Each module in another folder is a command.
+const CLI_SHARED: &[&str] = &["help", "shared", "terminal"];
 
 /// The parts of `main.rs` that dispatch to commands.
 const CLI_DISPATCH: &[&str] = &["argv", "server_args"];
@@ -68,7 +48,8 @@ pub(super) fn command_imports(files: &[File]) -> Vec<String> {
     edges
         .filter(|(from, to)| {
             from.first()
-                .is_some_and(|name| !CLI_DISPATCH.contains(name) && *name != to[0])
+                .is_some_and(|name| !CLI_DISPATCH.contains(name))
+                && !from.starts_with(&to[..to.len().min(2)])
                 && !CLI_SHARED.contains(&to[0])
         })
         .map(|(from, to)| {
@@ -248,14 +229,14 @@ mod tests {
     #[test]
     fn only_main_imports_a_command() {
         let sources = [
-            ("main.rs", "status::run(); top::run();"),
-            ("output.rs", ""),
-            ("status.rs", "use crate::output::print;"),
-            ("top.rs", "use crate::status::table;"),
+            ("main.rs", "cluster::status::run(); cluster::top::run();"),
+            ("terminal/output.rs", ""),
+            ("cluster/status.rs", "use crate::terminal::output::print;"),
+            ("cluster/top.rs", "use crate::cluster::status::table;"),
         ];
         let found = command_imports(&files(CLI, &sources));
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].contains("top imports the command module status"));
+        assert!(found[0].contains("top imports the command module cluster::status"));
     }
 
     #[test]

@@ -83,7 +83,15 @@ const RUNTIME_LAYOUT: Layout = Layout {
     unordered: &["state"],
 };
 
-/// Checks each crate in [`LAYOUTS`].
+/// The other large crates. Their folders group the modules by subject, in no order.
+const GROUPED: &[&str] = &[
+    "crates/cli/src/",
+    "crates/health/src/",
+    "crates/ops/src/",
+    "crates/zab/src/",
+];
+
+/// Checks each crate in [`LAYOUTS`] and [`GROUPED`].
 pub(super) fn order(files: &[File]) -> Vec<String> {
     let graphs = graphs(files);
     let mut problems = Vec::new();
@@ -92,9 +100,10 @@ pub(super) fn order(files: &[File]) -> Vec<String> {
             Some(graph) => problems.extend(layout.misplaced(graph)),
             None => problems.push(format!("{}: has no source files", layout.root)),
         }
-        problems.extend(layout.crowded(files));
+        problems.extend(crowded(layout.root, files));
         problems.extend(layout.hidden_imports(files));
     }
+    problems.extend(GROUPED.iter().filter_map(|root| crowded(root, files)));
     problems
 }
 
@@ -143,18 +152,17 @@ impl Layout {
         }
         problems
     }
+}
 
-    /// Reports a source directory with more than [`MAX_TOP_LEVEL_ENTRIES`].
-    fn crowded(&self, files: &[File]) -> Option<String> {
-        let root = self.root;
-        let entries = files
-            .iter()
-            .filter_map(|file| file.path.strip_prefix(root).ok()?.iter().next());
-        let count = BTreeSet::from_iter(entries).len();
-        (count > MAX_TOP_LEVEL_ENTRIES).then(|| {
+/// Reports a source directory with more than [`MAX_TOP_LEVEL_ENTRIES`].
+fn crowded(root: &str, files: &[File]) -> Option<String> {
+    let entries = files
+        .iter()
+        .filter_map(|file| file.path.strip_prefix(root).ok()?.iter().next());
+    let count = BTreeSet::from_iter(entries).len();
+    (count > MAX_TOP_LEVEL_ENTRIES).then(|| {
             format!("{root}: has {count} entries, more than {MAX_TOP_LEVEL_ENTRIES}: move some into a folder")
         })
-    }
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use zooid_runtime::security::certificates;
 
 use super::negotiation::PeerState;
 use super::peer_set::{MAX_MEMBERS, PeerSet};
-use crate::endpoint::ClientEndpoint;
+use crate::addresses::endpoint::ClientEndpoint;
 
 /// The interval between two rounds of probes.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -33,8 +33,8 @@ use zooid_runtime::startup::joining::{LEAVE, LEAVE_ID};
 use zooid_runtime::startup::open::{explain_nested_database, has_data};
 use zooid_store::layout::INITIALIZE;
 
-use crate::files::{create_dirs, with_owner, write_atomically};
 use crate::recover::last_recovery_epoch;
+use crate::storage::files::{create_dirs, with_owner, write_atomically};
 pub use discovery::is_waiting;
 use discovery::{ClientPort, POLL_INTERVAL, answer_queries, probe_peers};
 use negotiation::{Decision, Negotiation};

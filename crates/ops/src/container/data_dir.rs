@@ -8,7 +8,7 @@ use zooid_runtime::startup::initial_acls::PENDING;
 use zooid_runtime::startup::open::has_data;
 use zooid_store::layout::INITIALIZE;
 
-use crate::files::{create_dirs, write_atomically};
+use crate::storage::files::{create_dirs, write_atomically};
 
 /// Persists the server ID, and clears `config.owners` unless this server must assign the initial
 /// ACLs.

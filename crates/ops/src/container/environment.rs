@@ -13,7 +13,7 @@ use zooid_config::{
 use zooid_runtime::platform;
 pub use zooid_runtime::platform::memory_file;
 
-use crate::files::file_names;
+use crate::storage::files::file_names;
 
 /// The process ID of a container's entry point.
 const INIT_PID: u32 = 1;

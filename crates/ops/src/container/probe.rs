@@ -12,8 +12,8 @@ use zooid_probe::four_letter_word;
 use zooid_runtime::security::certificates;
 use zooid_tls::{ClientAuth, Context};
 
+use crate::addresses::endpoint::{ClientEndpoint, local_address};
 use crate::bootstrap::discovery::is_waiting;
-use crate::endpoint::{ClientEndpoint, local_address};
 
 /// Limit for the body of a `/readyz` response.
 const MAX_BODY_BYTES: usize = 64 << 10;

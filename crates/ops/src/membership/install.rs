@@ -22,8 +22,8 @@ use zooid_runtime::startup::open::has_data;
 use zooid_store::{AtomicFile, OsFileSystem};
 
 use super::invitation::{Invitation, JoinToken};
-use crate::files::{create_dirs, membership_files, with_owner};
 use crate::shell::quote;
+use crate::storage::files::{create_dirs, membership_files, with_owner};
 
 /// The file in the data directory with the ID of the installed invitation.
 const INSTALLED_FILE: &str = "zooid.invitation";

@@ -47,7 +47,7 @@ pub struct JoinToken {
 
 impl JoinToken {
     pub(super) fn generate() -> anyhow::Result<JoinToken> {
-        let secret = crate::credentials::generate()?.reveal();
+        let secret = crate::access::credentials::generate()?.reveal();
         Ok(JoinToken {
             contacts: Vec::new(),
             secret,

@@ -127,7 +127,7 @@ impl Roster {
             contacts,
             failures,
             states,
-            addresses: crate::locate::current_addresses(&survey),
+            addresses: crate::addresses::locate::current_addresses(&survey),
         })
     }
 

@@ -9,7 +9,7 @@ use zooid_runtime::is_quorum;
 use super::RecoverOptions;
 use super::choices::RecoveryChoices;
 use super::member_data::MemberData;
-use crate::members::RunningMember;
+use crate::addresses::members::RunningMember;
 
 /// The state of a failed ensemble, and what a recovery would do.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use zooid_proto::zxid;
 use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, OsFileSystem, epochs, record};
 
-use crate::data_dir::{RECOVERED, RecoveredState, is_unmodified_restore};
+use crate::storage::data_dir::{RECOVERED, RecoveredState, is_unmodified_restore};
 
 /// What one member has on disk.
 #[derive(Debug, Clone)]

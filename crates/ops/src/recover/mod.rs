@@ -20,9 +20,10 @@ use zooid_proto::zxid;
 use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, OsFileSystem};
 
-use crate::data_dir::{self, RECOVERED, RecoveredState};
-use crate::kept_membership::KeptMembership;
-use crate::{fork, members};
+use crate::addresses::members;
+use crate::storage::data_dir::{self, RECOVERED, RecoveredState};
+use crate::storage::fork;
+use crate::storage::kept_membership::KeptMembership;
 pub use assess::{Assessment, server_names};
 use choices::RecoveryChoices;
 pub use member_data::MemberData;

@@ -21,11 +21,12 @@ use zooid_runtime::startup::claim;
 use zooid_store::{DataDirs, FileSystem as _, OsFileSystem, epochs};
 
 use super::selection::{BackupSource, RestorePoint, RestoreWarning, SelectedObjects};
-use crate::data_dir::{RecoveredState, RestoreRecord, data_files, is_unmodified_restore};
-use crate::files::write_atomically;
-use crate::kept_membership::KeptMembership;
+use crate::addresses::members;
 use crate::shell::quote;
-use crate::{fork, members};
+use crate::storage::data_dir::{RecoveredState, RestoreRecord, data_files, is_unmodified_restore};
+use crate::storage::files::write_atomically;
+use crate::storage::fork;
+use crate::storage::kept_membership::KeptMembership;
 
 /// The timeout for checking whether another member is running.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,8 +4,8 @@ use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 use zooid_proto::zxid::{counter, epoch, make};
 
 use super::{NextRole, PeerContext};
-use crate::handlers::MAX_EPOCH;
 use crate::io::Sid;
+use crate::master::handlers::MAX_EPOCH;
 use crate::mutations::RepairSafeguard;
 use crate::repair::{DataReport, DigestTrace, Eligibility};
 

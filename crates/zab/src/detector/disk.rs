@@ -1,6 +1,6 @@
 //! Samples the latency and the backlog of this member's disk.
 
-use crate::store::{PendingWrite, Store};
+use crate::storage::store::{PendingWrite, Store};
 
 /// Unsynced transactions stay in memory. Beyond this size, a follower loses its connection and a
 /// leader hands over.

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::Elections;
+use crate::core::outbox::Outbox;
 use crate::detector::{Report, announce};
 use crate::io::{ConnId, Sid};
 use crate::mutations::DetectorSafeguard;
-use crate::outbox::Outbox;
 use crate::vote::{ElectionEvent, ElectionOutput, Reachability};
 
 impl Elections {

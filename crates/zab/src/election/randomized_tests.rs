@@ -10,10 +10,10 @@ use std::sync::Arc;
 use zooid_proto::vote::{InitialMessage, PeerState};
 
 use super::{Candidacy, ElectionEvent, Elections};
-use crate::election_fixtures::{config, params, vote};
+use crate::core::outbox::Outbox;
+use crate::election::fixtures::{config, params, vote};
 use crate::io::{ConnId, Effect, Sid};
-use crate::outbox::Outbox;
-use crate::quorum::QuorumVerifier;
+use crate::membership::quorum::QuorumVerifier;
 
 /// How long a role lasts without the leader or the quorum that it needs.
 const ROLE_TIMEOUT_MS: u64 = 1000;

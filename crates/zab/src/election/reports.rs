@@ -6,11 +6,11 @@
 use zooid_proto::vote::Notification;
 
 use super::Elections;
+use crate::core::outbox::Outbox;
 use crate::detector::after_announcement;
 use crate::io::Sid;
-use crate::outbox::Outbox;
-use crate::own_hosts::OwnHosts;
-use crate::quorum::QuorumVerifier;
+use crate::membership::own_hosts::OwnHosts;
+use crate::membership::quorum::QuorumVerifier;
 use crate::repair::{DataReport, is_report};
 
 impl Elections {

@@ -3,7 +3,7 @@
 use zooid_proto::vote::InitialMessage;
 
 use super::*;
-use crate::election_fixtures::{config, params, read_frame, vote};
+use crate::election::fixtures::{config, params, read_frame, vote};
 use crate::io::{Effect, Port, Sid};
 
 /// One server's elections, with its effects and connections.

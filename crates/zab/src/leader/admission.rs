@@ -2,9 +2,9 @@
 
 use super::{Leader, Phase};
 use crate::core::{JAVA_REFUSAL, NextRole, PeerContext};
-use crate::handler::{LearnerHandler, Stage};
-use crate::handlers::LearnerMaster;
 use crate::io::{ConnId, Sid};
+use crate::master::handler::{LearnerHandler, Stage};
+use crate::master::handlers::LearnerMaster;
 
 impl Leader {
     /// Lets each waiting learner proceed, unless it must wait for a commit or for another follower.

@@ -1,13 +1,13 @@
-//! The leader's part in [conditional commit](crate::conditional_commit).
+//! The leader's part in [conditional commit](crate::packets::conditional_commit).
 
 use zooid_proto::zxid::epoch;
 
 use super::{Leader, Phase};
-use crate::conditional_commit::{self, LOGGED};
 use crate::core::PeerContext;
-use crate::handler::{LearnerHandler, Stage};
 use crate::io::{ConnId, Sid};
+use crate::master::handler::{LearnerHandler, Stage};
 use crate::mutations::{PeerSafeguard, without};
+use crate::packets::conditional_commit::{self, LOGGED};
 use crate::repair::DataReport;
 
 impl Leader {

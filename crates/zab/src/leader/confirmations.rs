@@ -12,11 +12,11 @@ use zooid_proto::quorum::{LeaderPacket, Touch, kind::SESSIONS_RENEWED};
 
 use super::{Leader, Phase};
 use crate::core::PeerContext;
-use crate::handler::{LearnerHandler, Stage};
-use crate::handlers::LearnerHandlers;
 use crate::io::{ConnId, Effect};
+use crate::master::handler::{LearnerHandler, Stage};
+use crate::master::handlers::LearnerHandlers;
 use crate::mutations::{PeerSafeguard, without};
-use crate::renewal;
+use crate::packets::renewal;
 
 /// The rounds of one leader, and the answers that wait for them. No request waits for a running round.
 /// Those that arrive together share one.

@@ -1,10 +1,10 @@
-//! Inherits the [session deadlines](crate::deadlines) during discovery, and replicates their changes.
+//! Inherits the [session deadlines](crate::core::deadlines) during discovery, and replicates their changes.
 
 use zooid_proto::quorum::Touch;
 
 use super::Leader;
 use crate::core::PeerContext;
-use crate::deadlines::encode_copy;
+use crate::core::deadlines::encode_copy;
 use crate::io::ConnId;
 
 impl Leader {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::core::PeerContext;
 use crate::io::Effect;
 use crate::io::{ConnId, Sid};
-use crate::relay::{self, OBSERVER_REVOKED};
+use crate::packets::relay::{self, OBSERVER_REVOKED};
 
 #[derive(Debug, Default)]
 pub(super) struct ObserverRoutes {

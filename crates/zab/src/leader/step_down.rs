@@ -5,10 +5,10 @@ use tracing::info;
 use super::{Leader, Phase, Successor};
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
-use crate::handler::Stage;
-use crate::handlers::MAX_EPOCHS_AHEAD;
 use crate::io::ConnId;
 use crate::java::JavaQuirk;
+use crate::master::handler::Stage;
+use crate::master::handlers::MAX_EPOCHS_AHEAD;
 use crate::mutations::RepairSafeguard;
 
 /// A rejected voter reconnects within this many ticks: one tick of election backoff in Zooid, or a

@@ -4,9 +4,9 @@ use zooid_proto::quorum::LeaderPacket;
 
 use super::{Leader, Phase};
 use crate::core::{NextRole, PeerContext};
-use crate::handler::Stage;
 use crate::io::Sid;
 use crate::java::JavaQuirk;
+use crate::master::handler::Stage;
 use crate::mutations::report::ReportSafeguard;
 
 impl Leader {

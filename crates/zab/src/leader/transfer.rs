@@ -9,12 +9,12 @@ use super::step_down::HAND_OVER_TIMEOUT_MS;
 use super::{Leader, Phase};
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
-use crate::designation;
 use crate::detector::Report;
 use crate::election::Vote;
-use crate::handler::Stage;
 use crate::io::{ConnId, Sid};
+use crate::master::handler::Stage;
 use crate::mutations::DetectorSafeguard;
+use crate::packets::designation;
 use crate::transfer_error::TransferError;
 
 /// Who leads after a transfer.

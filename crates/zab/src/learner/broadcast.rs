@@ -11,9 +11,9 @@ use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
 use crate::io::{Proposal, Sid};
 use crate::java::JavaQuirk;
+use crate::membership::reconfig;
 use crate::mutations::{PeerSafeguard, without};
-use crate::reconfig;
-use crate::store::Durable;
+use crate::storage::store::Durable;
 
 /// The size of a packet without its body: type, zxid, body length and an empty identity list.
 const PACKET_HEADER_BYTES: u64 = 20;

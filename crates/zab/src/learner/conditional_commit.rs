@@ -1,9 +1,9 @@
-//! A follower's part in [conditional commit](crate::conditional_commit).
+//! A follower's part in [conditional commit](crate::packets::conditional_commit).
 
 use super::Learner;
-use crate::conditional_commit::{self, REQUEST_LOGGED};
 use crate::core::PeerContext;
 use crate::mutations::{PeerSafeguard, without};
+use crate::packets::conditional_commit::{self, REQUEST_LOGGED};
 
 impl Learner {
     /// Sends REQUEST_LOGGED, if both sides can use conditional commit. No disk operation may be in flight.

@@ -8,11 +8,11 @@ use zooid_proto::quorum::{
 use zooid_proto::zxid;
 
 use super::{Learner, State};
+use crate::core::deadlines::encode_copy;
 use crate::core::{NextRole, PeerContext};
-use crate::deadlines::encode_copy;
+use crate::master::sync::HOLDING_LEARNER_VERSION;
 use crate::mutations::{PeerSafeguard, without};
-use crate::store::{Durable, PendingWrite};
-use crate::sync::HOLDING_LEARNER_VERSION;
+use crate::storage::store::{Durable, PendingWrite};
 
 /// A position that no history contains, so that the leader sends a snapshot. Unlike -1, it counts
 /// toward the leader's quorum.

@@ -15,8 +15,9 @@ use zooid_proto::txn::kind::CLOSE_SESSION;
 use super::{Learner, State};
 use crate::core::{NextRole, PeerContext};
 use crate::io::{ConnId, Effect, LearnerRequest, Proposal, Sid};
-use crate::relay::{self, OBSERVER_JOINED, REQUEST_ORIGIN};
-use crate::{reconfig, renewal};
+use crate::membership::reconfig;
+use crate::packets::relay::{self, OBSERVER_JOINED, REQUEST_ORIGIN};
+use crate::packets::renewal;
 
 /// The body of a `sync` for the root.
 const SYNC_ROOT: &[u8] = b"\0\0\0\x01/";

@@ -12,9 +12,9 @@ use zooid_proto::zxid::{counter, epoch, make};
 use super::Learner;
 use super::forwarding::RequestOrigin;
 use crate::core::{JAVA_REFUSAL, PeerContext};
-use crate::handler::{LearnerHandler, Stage};
-use crate::handlers::{LearnerHandlers, LearnerMaster};
 use crate::io::{ConnId, Proposal, Sid};
+use crate::master::handler::{LearnerHandler, Stage};
+use crate::master::handlers::{LearnerHandlers, LearnerMaster};
 
 impl Learner {
     /// Whether this server accepts observers, now or once it is up to date. As in Java, observers

@@ -12,10 +12,10 @@ use super::{ForwardingState, Learner, State};
 use crate::core::{NextRole, PeerContext};
 use crate::io::{Effect, Sid};
 use crate::java::JavaQuirk;
+use crate::learner::snapshot_receiver::SnapshotReceiver;
+use crate::membership::quorum::QuorumVerifier;
 use crate::mutations::{PeerSafeguard, without};
-use crate::quorum::QuorumVerifier;
-use crate::snapshot_receiver::SnapshotReceiver;
-use crate::store::PendingWrite;
+use crate::storage::store::PendingWrite;
 
 /// Why a hand-over ends at TRUNC or SNAP: replacing the state may take longer than the shutdown
 /// allows.

@@ -6,8 +6,8 @@ use zooid_proto::{Jute, Writer};
 use super::Learner;
 use crate::cause::ElectionCause;
 use crate::core::{NextRole, PeerContext};
-use crate::designation;
 use crate::election::Vote;
+use crate::packets::designation;
 
 impl Learner {
     /// Asks the leader to step down for this server. Returns whether the request was sent.

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::{Peer, State};
-use crate::headroom::Headroom;
 use crate::leader::Leader;
+use crate::storage::headroom::Headroom;
 
 impl Peer {
     /// Sets this member's headroom. Returns whether it has changed, which produces outputs.

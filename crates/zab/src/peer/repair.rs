@@ -9,16 +9,16 @@ use zooid_proto::provenance::{Position, Provenance, RecoveryCause};
 
 use super::{Peer, State};
 use crate::boot::{DataOrigin, PeerSettings};
-use crate::connection_manager::MAX_REDIAL_DELAY_MS;
 use crate::core::NextRole;
+use crate::election::connection_manager::MAX_REDIAL_DELAY_MS;
 use crate::io::Effect;
 use crate::io::{Proposal, Sid};
+use crate::membership::reconfig::header;
 use crate::mutations::RepairSafeguard;
-use crate::reconfig::header;
 use crate::repair::{
     DataReport, DataStatus, DigestTrace, DigestVerdict, Eligibility, VotingEvidence,
 };
-use crate::store::changes_nodes;
+use crate::storage::store::changes_nodes;
 
 /// The minimum time between two reviews that no event has requested.
 const REVIEW_INTERVAL_MS: u64 = 250;

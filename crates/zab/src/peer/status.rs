@@ -3,9 +3,9 @@
 use zooid_proto::zxid::make;
 
 use super::{Peer, State};
-use crate::handler::LearnerHandler;
 use crate::io::ConnId;
 use crate::leader;
+use crate::master::handler::LearnerHandler;
 use crate::mutations::report::ReportSafeguard;
 use crate::status::{LearnerStatus, Status, ZabState};
 

@@ -2,8 +2,8 @@
 
 use super::{Peer, State};
 use crate::core::NextRole;
-use crate::handlers::LearnerMaster;
 use crate::io::{ConnId, DiskOpId};
+use crate::master::handlers::LearnerMaster;
 
 impl Peer {
     /// Reports, several times per tick, how many bytes the connection of a learner has taken. `unsent`

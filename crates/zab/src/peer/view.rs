@@ -9,11 +9,11 @@ use zooid_proto::members::Membership;
 use super::{Peer, State};
 use crate::core::PeerContext;
 use crate::detector::{Report, VoterBits};
-use crate::headroom::Headroom;
 use crate::io::Sid;
 use crate::leader::Leader;
 use crate::mutations::report::ReportSafeguard;
 use crate::status::ZabState;
+use crate::storage::headroom::Headroom;
 
 /// What a member has observed of the quorum.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use zooid_proto::{JuteError, Reader, Writer};
 
 use crate::io::Sid;
-use crate::quorum::QuorumVerifier;
+use crate::membership::quorum::QuorumVerifier;
 
 /// The ranges kept: the earliest since the last match, which all members see, and the newest.
 const MAX_RANGES: usize = 4;

@@ -7,9 +7,9 @@ use zooid_proto::zxid::{counter, make};
 use zooid_proto::{JuteError, Reader, Writer};
 
 use super::digests::DigestTrace;
-use crate::headroom::HeadroomReport;
 use crate::io::Sid;
 use crate::mutations::RepairSafeguard;
+use crate::storage::headroom::HeadroomReport;
 
 /// Starts a report, either as a frame of its own or at the end of a notification.
 const MAGIC: [u8; 4] = *b"ZDR1";

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::election_fixtures::{config, notification, params, read_frame, vote};
+use crate::election::fixtures::{config, notification, params, read_frame, vote};
 use PeerState::{Following, Leading, Looking, Observing};
 
 /// One election state machine, with a record of the notifications that it sends.

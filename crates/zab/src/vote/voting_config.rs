@@ -7,8 +7,8 @@ use zooid_proto::vote::{MAX_FRAME, Notification, PeerState};
 
 use super::Vote;
 use crate::io::Sid;
+use crate::membership::quorum::{QuorumTracker, QuorumVerifier};
 use crate::mutations::{PeerSafeguard, without};
-use crate::quorum::{QuorumTracker, QuorumVerifier};
 
 /// The longest configuration that fits in a notification. Receivers reject a longer frame.
 const MAX_CONFIG_BYTES: usize = MAX_FRAME - 44;

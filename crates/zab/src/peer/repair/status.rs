@@ -4,8 +4,8 @@ use tracing::{error, info, warn};
 use zooid_proto::provenance::RecoveryCause;
 
 use super::Peer;
-use crate::handlers::MAX_EPOCHS_AHEAD;
 use crate::io::Sid;
+use crate::master::handlers::MAX_EPOCHS_AHEAD;
 use crate::repair::{DataReport, DataState, DataStatus, DigestVerdict, Eligibility};
 
 impl Peer {

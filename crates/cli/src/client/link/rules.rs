@@ -1,0 +1,68 @@
+//! Presents the source's subtree ACLs that the target of a link lacks.
+
+use zooid_client::Client;
+use zooid_link::{RuleCopy, RuleWarning, SourceEndpoints, check_rules};
+use zooid_model::terminal::escape;
+use zooid_ops::shell::quote;
+
+use super::TargetArgs;
+use crate::terminal::output::print_error;
+
+/// Prints up to `limit` warnings. Returns whether the source has a rule that the target may lack.
+pub(super) async fn warn(
+    members: &SourceEndpoints,
+    (target, args): (&Client, &TargetArgs),
+    name: &str,
+    limit: usize,
+) -> bool {
+    // The command itself reports a link that does not exist.
+    let warnings = check_rules(members, target, name).await.unwrap_or_default();
+    for warning in warnings.iter().take(limit) {
+        let mut text = format!("zooid: warning: {}", escape(&warning.problem));
+        if let Some(copy) = &warning.copy {
+            text += &format!(". {}:\n  {}", advice(copy), command(copy, args));
+        }
+        print_error(&text);
+    }
+    if let more @ 1.. = warnings.len().saturating_sub(limit) {
+        print_error(&format!(
+            "zooid: warning: `zooid link verify --all` lists {more} more subtree ACLs"
+        ));
+    }
+    warnings.iter().any(|it| it.copy.is_some())
+}
+
+pub(super) fn log(warning: &RuleWarning, args: &TargetArgs) {
+    let (problem, copy) = (escape(&warning.problem), warning.copy.as_ref());
+    let advice = copy.map(|it| format!("{}: {}", advice(it), command(it, args)));
+    tracing::warn!(
+        problem,
+        advice = advice.map(tracing::field::display),
+        "links do not replicate subtree ACLs"
+    );
+}
+
+fn advice(copy: &RuleCopy) -> String {
+    let edits = copy.edits.iter().map(|edit| format!("{edit}; "));
+    format!(
+        "To copy the rule, {}run as an administrator of the target",
+        String::from_iter(edits)
+    )
+}
+
+fn command(copy: &RuleCopy, args: &TargetArgs) -> String {
+    let config = args.file.config.as_ref().map(|it| it.display().to_string());
+    let options = match &config {
+        Some(config) => vec![("--config", Some(&**config))],
+        None => vec![
+            ("--context", args.session.context_flag()),
+            ("--server", args.to.as_deref()),
+        ],
+    };
+    let (path, acl) = (quote(&copy.path), quote(&copy.acl));
+    let mut command = format!("zooid subtree-acl set {path} {acl}");
+    for (option, value) in options {
+        command.extend(value.map(|value| format!(" {option} {}", quote(value))));
+    }
+    escape(&command)
+}

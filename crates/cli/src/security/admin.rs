@@ -1,0 +1,212 @@
+//! `zooid admin`: creates, lists and revokes the credentials of remote administrators.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use jiff::Timestamp;
+use serde::Serialize;
+use zooid_ops::access::accounts::{self, ListedCredential};
+use zooid_ops::access::credentials;
+use zooid_ops::shell;
+
+use crate::shared::admin_args::{AdminArgs, warn_of_members};
+use crate::terminal::output::{print, print_json};
+use crate::terminal::text::{self, ColumnAlignment, table};
+
+/// Create, list and revoke the credentials of remote administrators.
+///
+/// On a member's host, the server's user and root are already administrators, with --config or --data-dir. Create the
+/// first credential there.
+#[derive(Args)]
+#[command(after_help = "Example:\n  zooid admin add alice --config zoo.cfg")]
+pub(crate) struct AdminCommandArgs {
+    #[command(subcommand)]
+    command: AdminCommand,
+}
+
+#[derive(Subcommand)]
+enum AdminCommand {
+    /// Create an administrator, and write its secret to a file.
+    #[command(name = "add", visible_alias = "create")]
+    #[command(after_help = "Examples:
+  zooid admin add alice -c zoo.cfg
+  zooid admin add oncall --for 12h --context prod")]
+    Create {
+        /// Name of the administrator, as the audit log will show it.
+        name: String,
+        /// New file for the secret, or - for standard output [default: NAME.token].
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
+        /// Let the credential expire after this time, such as 12h [default: never].
+        #[arg(long = "for", value_name = "DURATION", value_parser = lifetime)]
+        duration: Option<Duration>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// List the administrators.
+    #[command(after_help = "Example:\n  zooid admin list --context prod")]
+    #[command(visible_alias = "ls")]
+    List {
+        /// Print one JSON array instead of text.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Revoke an administrator, also in its open sessions.
+    #[command(after_help = "Example:\n  zooid admin remove alice -c zoo.cfg")]
+    Remove(RemoveArgs),
+    /// Like remove, but exits with 1 if there is no such administrator.
+    #[command(hide = true)]
+    Rm(RemoveArgs),
+}
+
+#[derive(Args)]
+struct RemoveArgs {
+    /// Name of the administrator.
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    match zooid_model::units::seconds(text).map_err(|error| error.to_string())? {
+        Duration::ZERO => Err("expected more than 0s".to_owned()),
+        duration => Ok(duration),
+    }
+}
+
+#[derive(Serialize)]
+struct ListedAdministrator {
+    name: String,
+    source: &'static str,
+    expires: Option<String>,
+}
+
+impl From<ListedCredential> for ListedAdministrator {
+    fn from(one: ListedCredential) -> ListedAdministrator {
+        let expires = one
+            .expires_ms
+            .and_then(|ms| Timestamp::from_second(ms / 1000).ok());
+        ListedAdministrator {
+            name: one.name,
+            source: if one.is_stored { "ensemble" } else { "zoo.cfg" },
+            expires: expires.map(|time| time.to_string()),
+        }
+    }
+}
+
+pub(crate) fn run(args: AdminCommandArgs) -> anyhow::Result<ExitCode> {
+    match args.command {
+        AdminCommand::Create {
+            name,
+            output,
+            duration,
+            admin,
+        } => {
+            let file = output.unwrap_or_else(|| format!("{name}.token").into());
+            create(&admin, &name, &file, duration)?;
+        }
+        AdminCommand::List { json, admin } => {
+            let (all, failures) = admin.run(accounts::list)?;
+            warn_of_members(&failures);
+            let all = Vec::from_iter(all.into_iter().map(ListedAdministrator::from));
+            match json {
+                true => print_json(&all)?,
+                false => print(&list_text(all))?,
+            }
+        }
+        AdminCommand::Remove(args) => remove(&args, false)?,
+        AdminCommand::Rm(args) => remove(&args, true)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn remove(RemoveArgs { name, admin }: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {
+    admin.run(async |admin| {
+        if !must_exist
+            && accounts::list(admin)
+                .await?
+                .0
+                .iter()
+                .all(|one| one.name != *name)
+        {
+            // Without a quorum, the list may be outdated.
+            admin.session().await?;
+            return Ok(print(&format!(
+                "Nothing to do: there is no administrator {name}.\n"
+            ))?);
+        }
+        warn_of_members(&accounts::revoke(admin, name).await?);
+        Ok(print(&format!("Revoked administrator {name}.\n"))?)
+    })
+}
+
+fn create(
+    admin: &AdminArgs,
+    name: &str,
+    path: &Path,
+    duration: Option<Duration>,
+) -> anyhow::Result<()> {
+    accounts::check_name(name)?;
+    let secret = credentials::generate()?;
+    let line = secret.reveal() + "\n";
+    let store = || {
+        admin.run(async |admin| {
+            accounts::create(admin, name, &secret, duration).await?;
+            accounts::connect_string(admin).await
+        })
+    };
+    if path == Path::new("-") {
+        store()?;
+        return Ok(print(&line)?);
+    }
+    // The file comes first, so that no credential is stored whose secret is lost.
+    let context = || {
+        format!(
+            "cannot create {} (--output names another file)",
+            path.display()
+        )
+    };
+    let file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path);
+    let written = file
+        .with_context(context)?
+        .write_all(line.as_bytes())
+        .with_context(context);
+    let (servers, uses_tls) = written
+        .and_then(|()| store())
+        .inspect_err(|_| _ = fs::remove_file(path))?;
+    let (file, servers) = (shell::quote(path.display()), shell::quote(&servers));
+    let tls = if uses_tls {
+        "Add --tls-ca FILE, and --cert FILE if clients need a certificate.\n"
+    } else {
+        ""
+    };
+    Ok(print(&format!(
+        "Created administrator {name}. Copy {file} to the administrator's host, and run there:\n  \
+         zooid context add {name} --server {servers} --admin-file {file}\n\
+         For zooid log and undo, add --http-server with the members' HTTP addresses.\n{tls}"
+    ))?)
+}
+
+fn list_text(all: Vec<ListedAdministrator>) -> String {
+    if all.is_empty() {
+        return "No remote administrators.\n".to_owned();
+    }
+    let rows = all.into_iter().map(|one| {
+        let expires = one.expires.unwrap_or_else(|| "never".to_owned());
+        [text::shown(&one.name), one.source.to_owned(), expires]
+    });
+    let head = ["name", "source", "expires"].map(ColumnAlignment::Text);
+    table(head, &Vec::from_iter(rows), usize::MAX).join("\n") + "\n"
+}

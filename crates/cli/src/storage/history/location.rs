@@ -1,0 +1,150 @@
+//! Chooses the source of the history from the options, the configuration that `zooid serve` would use, and the context.
+
+use std::io::{self, IsTerminal as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use zooid_history::Sources;
+use zooid_link::SourceEndpoints;
+use zooid_options::{ConnectionArgs, HttpConnection};
+
+use super::source::{HistorySource, LocalFiles, RemoteEnsemble};
+use crate::shared::memory_args::MemoryArgs;
+use crate::shared::server_config::{self, Properties};
+use crate::terminal::output::print_error;
+use crate::terminal::text::shown;
+
+/// The options of every command that reads the history.
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "History location", about = None, long_about = None)]
+pub(super) struct LocationArgs {
+    /// The server's configuration file [default: from the environment, as for zooid serve].
+    #[arg(short, long, value_name = "FILE", conflicts_with = "data_dir")]
+    config: Option<PathBuf>,
+    /// The data directory of a server, which may be running [default: from the configuration].
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// The transaction log directory (dataLogDir), if it differs.
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
+    /// A backup with older history: a directory or the URL of an object store.
+    #[arg(long, value_name = "PLACE")]
+    backup: Option<String>,
+    /// The decryption keys of the backup.
+    #[arg(long, value_name = "FILE", requires = "backup")]
+    key_file: Option<PathBuf>,
+    /// Read from these HTTP ports instead of files. Use https://HOST:PORT for TLS [env: ZOOID_HTTP_SERVER] [default:
+    /// those of the context].
+    #[arg(long, value_name = "HOST:PORT,...", conflicts_with_all = ["config", "data_dir", "log_dir", "backup"])]
+    http_server: Option<String>,
+    #[command(flatten)]
+    pub(super) memory: MemoryArgs,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
+}
+
+/// What `--context` and `--server` mean to a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EnsembleRole {
+    /// They name the source of the history.
+    Source,
+    /// They name the ensemble that is changed, which is the source only where there are no files.
+    Target,
+}
+
+impl LocationArgs {
+    /// Options take precedence over the files that `zooid serve` would use, and those over the current context.
+    pub(super) fn resolve(&self, role: EnsembleRole) -> anyhow::Result<HistorySource> {
+        let files = [&self.config, &self.data_dir, &self.log_dir];
+        if files.iter().any(|it| it.is_some()) || self.backup.is_some() {
+            return self.files().map(HistorySource::Files);
+        }
+        let is_named = self.names_ensemble();
+        if self.http_server.is_some() || is_named && role == EnsembleRole::Source {
+            return self.ensemble();
+        }
+        let is_selected = self.connection.selects_ensemble();
+        match self.files() {
+            Ok(files) if files.has_history() => {
+                // A script has always read these files without a message.
+                if is_selected && role == EnsembleRole::Source && io::stderr().is_terminal() {
+                    let dir = files.sources.data_dir.clone().unwrap_or_default();
+                    print_error(&format!(
+                        "zooid: reading the files in {}: pass --context to read from an ensemble instead",
+                        shown(&dir.to_string_lossy())
+                    ));
+                }
+                Ok(HistorySource::Files(files))
+            }
+            Ok(_) if is_selected => self.ensemble(),
+            files => files.map(HistorySource::Files),
+        }
+    }
+
+    /// Whether `--server` or `--context` is given.
+    pub(super) fn names_ensemble(&self) -> bool {
+        let (server, session) = (self.connection.server.as_deref(), &self.connection.session);
+        server.is_some() || session.context_flag().is_some()
+    }
+
+    fn ensemble(&self) -> anyhow::Result<HistorySource> {
+        let (connection, chroot) = self.connection.resolve_http(self.http_server.as_deref())?;
+        let HttpConnection {
+            servers,
+            user,
+            tls_ca,
+            cert,
+        } = connection;
+        Ok(HistorySource::Ensemble(RemoteEnsemble {
+            members: SourceEndpoints {
+                servers,
+                user,
+                tls_ca,
+                cert,
+            },
+            chroot: chroot.unwrap_or_else(|| "/".to_owned()),
+        }))
+    }
+
+    fn files(&self) -> anyhow::Result<LocalFiles> {
+        let mut sources = Sources {
+            data_dir: self.data_dir.clone(),
+            log_dir: self.log_dir.clone(),
+            backup: self.backup.clone(),
+            key_file: self.key_file.clone(),
+        };
+        let memory = self.memory.clone();
+        let from_environment =
+            || zooid_config::config_file_from_environment(&zooid_config::environment());
+        let config_file = self.config.clone().or_else(from_environment);
+        if self.data_dir.is_some() || config_file.is_none() && self.backup.is_some() {
+            return Ok(LocalFiles {
+                sources,
+                memory,
+                ..LocalFiles::default()
+            });
+        }
+        let origin = match &config_file {
+            Some(file) => format!("dataDir of {}", file.display()),
+            None => "the default of `zooid serve`".to_owned(),
+        };
+        let config =
+            server_config::load(Properties::default().sources(config_file.clone()).0)?.config;
+        let member = Some(Box::new(config.clone()));
+        let log_dir = self.log_dir.clone().unwrap_or(config.data_log_dir);
+        sources.log_dir = (log_dir != config.data_dir).then_some(log_dir);
+        sources.data_dir = Some(config.data_dir);
+        Ok(LocalFiles {
+            sources,
+            config_file,
+            member,
+            configured_backup: config
+                .backup
+                .map(|backup| backup.place)
+                .filter(|_| self.backup.is_none()),
+            audit_log: config.audit.file.filter(|_| config.audit.enabled),
+            origin: Some(origin),
+            memory,
+        })
+    }
+}

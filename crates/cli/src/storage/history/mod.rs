@@ -1,0 +1,53 @@
+//! `zooid log`, `show`, `diff` and `undo`: the commands on top of [`zooid_history`].
+//!
+//! - `location`: the shared options; `source`: files or a member; `clients`: who made a change
+//! - `format`, `patch`, `json`: output
+
+mod clients;
+mod diff;
+mod format;
+mod json;
+mod location;
+mod log;
+mod patch;
+mod show;
+mod source;
+mod undo;
+
+use crate::terminal::output::stdout;
+use std::io::{self};
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use location::EnsembleRole;
+
+/// The history commands.
+#[derive(Subcommand)]
+pub(crate) enum HistoryCommand {
+    Log(Box<log::LogArgs>),
+    Show(Box<show::ShowArgs>),
+    Diff(Box<diff::DiffArgs>),
+    Undo(Box<undo::UndoArgs>),
+}
+
+/// Runs a command. A closed pipe, as after `head`, is not an error.
+pub(crate) fn run(command: HistoryCommand) -> anyhow::Result<ExitCode> {
+    let (location, role) = match &command {
+        HistoryCommand::Log(args) => (&args.location, EnsembleRole::Source),
+        HistoryCommand::Show(args) => (&args.location, EnsembleRole::Source),
+        HistoryCommand::Diff(args) => (&args.location, EnsembleRole::Source),
+        HistoryCommand::Undo(args) => (&args.location, EnsembleRole::Target),
+    };
+    let _watchdog = location.memory.watch(1);
+    let source = location.resolve(role)?;
+    let result = match &command {
+        HistoryCommand::Log(args) => log::run(args, &source),
+        HistoryCommand::Show(args) => show::run(args, &source),
+        HistoryCommand::Diff(args) => diff::run(args, &source),
+        HistoryCommand::Undo(args) => undo::run(args, &source),
+    };
+    result.or_else(|error| match error.downcast_ref().map(io::Error::kind) {
+        Some(io::ErrorKind::BrokenPipe) => Ok(ExitCode::SUCCESS),
+        _ => Err(source.explain(error)),
+    })
+}

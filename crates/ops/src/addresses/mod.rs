@@ -1,0 +1,5 @@
+//! Finds the addresses of a server or an ensemble.
+
+pub mod endpoint;
+pub mod locate;
+pub mod members;
