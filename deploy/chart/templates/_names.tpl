@@ -71,7 +71,7 @@ app.kubernetes.io/component: member
 {{ .Values.serviceAccount.name | default (include "zooid.name" .) }}
 {{- end }}
 
-{{- /* Values that were added after 0.1.1 need a default in the templates, because --reuse-values omits them. */}}
+{{- /* A value that an installed release does not have needs a default in the templates, because --reuse-values omits it. */}}
 {{- define "zooid.readsApi" -}}
 {{ if dig "kubernetesApi" "enabled" true .Values.AsMap }}true{{ end }}
 {{- end }}

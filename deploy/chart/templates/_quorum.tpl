@@ -47,8 +47,8 @@ Before it stops a pod, it waits for the higher ordinals to be ready, but not for
 {{- $serves = true }}
 {{- range (lookup "v1" "Pod" $.Release.Namespace $pod).spec.containers }}
 {{- $readsApi := and (include "zooid.readsApi" $) (toJson .env | contains "ZOOID_SERVICE_ACCOUNT_DIR") }}
-{{- if and (eq .name "zooid") (or (not $readsApi) (regexMatch ":0\\.1\\.[01](@|$)" .image)) }}
-{{- fail (printf "replicaCount: %s cannot remove members, which needs Zooid 0.1.2 and kubernetesApi.enabled: upgrade to those first. Or run `kubectl exec %s-%d -- zooid leave` for each surplus pod, then `kubectl scale statefulset %s --replicas=%d`, and upgrade again" $pod $name (sub $had 1) $name $members) }}
+{{- if and (eq .name "zooid") (not $readsApi) }}
+{{- fail (printf "replicaCount: %s cannot remove members, which needs kubernetesApi.enabled: enable it in a separate upgrade first. Or run `kubectl exec %s-%d -- zooid leave` for each surplus pod, then `kubectl scale statefulset %s --replicas=%d`, and upgrade again" $pod $name (sub $had 1) $name $members) }}
 {{- end }}
 {{- end }}
 {{- else if lt $number $members }}
