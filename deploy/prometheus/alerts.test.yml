@@ -130,8 +130,10 @@ tests:
   - name: ZooKeeperCertificateEnds
     interval: 1m
     input_series:
-      - {series: 'certificate_days_left{job="zookeeper", instance="zk1", key="client"}', values: '13x90'}
-      - {series: 'certificate_days_left{job="zookeeper", instance="zk1", key="member"}', values: '30x90'}
+      - {series: 'certificate_days_left{job="zookeeper", instance="zk1", key="clients"}', values: '13x90'}
+      - {series: 'certificate_renewal_overdue{job="zookeeper", instance="zk1", key="clients"}', values: '1x90'}
+      - {series: 'certificate_days_left{job="zookeeper", instance="zk1", key="members"}', values: '30x90'}
+      - {series: 'certificate_renewal_overdue{job="zookeeper", instance="zk1", key="members"}', values: '0x90'}
       - {series: 'certificate_days_left{job="zookeeper", instance="zk2", key="clients"}', values: '0x90'}
       - {series: 'certificate_renewal_overdue{job="zookeeper", instance="zk2", key="clients"}', values: '0x90'}
       - {series: 'certificate_days_left{job="zookeeper", instance="zk2", key="members"}', values: '0x90'}
@@ -141,9 +143,9 @@ tests:
       - alertname: ZooKeeperCertificateEnds
         eval_time: 1h30m
         exp_alerts:
-          - exp_labels: {instance: zk1, job: zookeeper, key: client, severity: warning}
+          - exp_labels: {instance: zk1, job: zookeeper, key: clients, severity: warning}
             exp_annotations:
-              summary: "A certificate of zk1 (client) expires in 13 days."
+              summary: "A certificate of zk1 (clients) expires in 13 days."
               runbook_url: docs/reference/alerts.md#zookeepercertificateends
           - exp_labels: {instance: zk2, job: zookeeper, key: members, severity: warning}
             exp_annotations:

@@ -59,10 +59,7 @@ groups:
           runbook_url: docs/reference/alerts.md#zookeepermemberbehind
 
       - alert: ZooKeeperCertificateEnds
-        # Releases up to 0.1.3 lack certificate_renewal_overdue.
-        expr: >-
-          certificate_days_left{job="zookeeper"} and certificate_renewal_overdue{job="zookeeper"} == 1
-            or certificate_days_left{job="zookeeper"} < 14 unless certificate_renewal_overdue{job="zookeeper"}
+        expr: certificate_days_left{job="zookeeper"} and certificate_renewal_overdue{job="zookeeper"} == 1
         for: 1h
         labels: {severity: warning}
         annotations:
