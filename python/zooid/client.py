@@ -11,7 +11,6 @@ from ._watching import Watching
 from ._zooid import Event, Pending, Stat
 from .errors import ZooidError
 from .recipes import Holding, Lock
-from .recipes import Turns as Turns
 from .settings import Config
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from ._zooid import AsyncHold, AsyncHolds, AsyncLine, Data, Hold, Holds, Line, Rights, Waiting
 
-__all__ = ["AsyncLock", "AsyncTurns", "Holding", "Lock", "Turns"]
+__all__ = ["AsyncLock", "Holding", "Lock"]
 
 #: The result of acquiring one lock or several: blocking, asyncio, or either.
 H = TypeVar("H", bound="Hold | Holds")
@@ -323,11 +323,6 @@ class AsyncLock(_LockBase[A]):
     async def waiting(self) -> list[Waiting]:
         """Return the holders and the waiters, in queue order."""
         return await self._line.line()
-
-
-# The names in release 0.1.
-Turns = Lock
-AsyncTurns = AsyncLock
 
 
 class _LossWatcher:

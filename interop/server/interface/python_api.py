@@ -26,7 +26,7 @@ class Python(Live):
     )
     # Constructors, arguments and fixtures that only the package or pytest uses, and protocols of the other kind of client.
     excluded = (
-        r"(Config|Events|Holding|Lock|Turns)\(|\.Call\(|\.plugin\..*\(|->\.__e|^zooid\.(Item|Presence|Registration)\.__a"
+        r"(Config|Events|Holding|Lock)\(|\.Call\(|\.plugin\..*\(|->\.__e|^zooid\.(Item|Presence|Registration)\.__a"
         r"|^zooid\.errors\.make|event_loop="
     )
 
