@@ -32,7 +32,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.timeout-minutes }}
-    # The suites need root on Debian, where xtask installs the system packages, and Java, Python and GCC from conda-forge.
+    # The suites need root on Debian, where xtask installs the system packages, Java 25, Maven 3.10, Python and GCC.
     container:
       image: rust:1.100-bookworm
       # --privileged: the suites create namespaces, mounts and containers.

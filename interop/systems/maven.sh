@@ -14,7 +14,7 @@ exec 9>"$out/lock"
 flock 9
 [ "$(cat "$out/installed" 2>/dev/null)" != "$want" ] || exit 0
 rm -rf "$out"/{installed,jars,classes}
-mvn -q -B -f "$suite/pom.xml" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies \
+mvn -q -B -f "$suite/pom.xml" validate org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies \
     -DincludeScope=runtime -DoutputDirectory="$out/jars"
-[ ${#sources[@]} = 0 ] || javac -proc:none -d "$out/classes" -cp "$out/jars/*" "${sources[@]}"
+[ ${#sources[@]} = 0 ] || javac --release 25 -proc:none -d "$out/classes" -cp "$out/jars/*" "${sources[@]}"
 echo "$want" >"$out/installed"

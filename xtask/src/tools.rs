@@ -35,6 +35,8 @@ enum Source {
         name: &'static str,
         version: &'static str,
     },
+    /// A release of Maven. Debian's and conda-forge's are too old, but can download it from the configured repository.
+    Maven { version: &'static str },
     /// Never installed by xtask. The text says how to get it.
     System(&'static str),
 }
@@ -43,7 +45,7 @@ const MICROMAMBA: &str = "put micromamba, from conda-forge, in PATH";
 
 /// conda-forge's packages for tools that Debian provides. Users other than root get these, in `target/`.
 const CONDA: &[(&str, &str)] = &[
-    ("mvn", "maven"),
+    ("any-mvn", "maven"),
     ("tmux", "tmux"),
     ("valgrind", "valgrind"),
     ("zsh", "zsh"),
@@ -92,6 +94,15 @@ const TOOLS: &[Tool] = &[
     },
     Tool {
         name: "mvn",
+        check: &[
+            "sh",
+            "-c",
+            r"mvn -B -version | grep -Eq 'Apache Maven (3\.[1-9][0-9]|[4-9])\.'",
+        ],
+        source: Source::Maven { version: "3.10.3" },
+    },
+    Tool {
+        name: "any-mvn",
         check: &["mvn", "-version"],
         source: Source::Debian("maven"),
     },
@@ -334,6 +345,12 @@ pub(crate) fn provide(name: &str) -> Result<(), String> {
             ),
             true,
         ),
+        (Source::Maven { version }, _) => {
+            provide("any-mvn").map_err(|_| {
+                format!("{name} is missing: install Maven {version}, or {MICROMAMBA}")
+            })?;
+            (maven_install(version), true)
+        }
         (Source::System(hint), _) => return Err(format!("cannot use {name}: {hint}")),
     };
     if may_install {
@@ -414,6 +431,18 @@ fn conda_install(name: &str, package: &str, programs: &[&str]) -> String {
         ));
     }
     steps.join(" && ")
+}
+
+/// Returns a command that uses any release of Maven to install this one.
+fn maven_install(version: &str) -> String {
+    format!(
+        "mkdir -p '{dir}/mvn' '{dir}/bin' && cd '{dir}/mvn' && \
+         mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
+         -Dartifact=org.apache.maven:apache-maven:{version}:tar.gz:bin -DoutputDirectory=. && \
+         tar -xzf apache-maven-{version}-bin.tar.gz && \
+         ln -sf ../mvn/apache-maven-{version}/bin/mvn ../bin/mvn",
+        dir = tools_dir().display()
+    )
 }
 
 fn apt_install(packages: &str) -> String {

@@ -2,9 +2,13 @@
 <!-- The server of a release of Apache ZooKeeper, -Drelease=3.5.10, without its shell and its web server. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>zooid.interop</groupId>
+  <parent>
+    <groupId>zooid.interop</groupId>
+    <artifactId>parent</artifactId>
+    <version>1</version>
+    <relativePath>../../harness/pom.xml</relativePath>
+  </parent>
   <artifactId>release</artifactId>
-  <version>1</version>
   <packaging>pom</packaging>
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>

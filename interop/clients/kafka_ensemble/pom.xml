@@ -2,9 +2,13 @@
 <!-- Apache Curator without its ZooKeeper and its logging: those are Kafka's. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>zooid.interop</groupId>
+  <parent>
+    <groupId>zooid.interop</groupId>
+    <artifactId>parent</artifactId>
+    <version>1</version>
+    <relativePath>../../harness/pom.xml</relativePath>
+  </parent>
   <artifactId>kafka-ensemble</artifactId>
-  <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
     <dependency>

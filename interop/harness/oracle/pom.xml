@@ -4,9 +4,13 @@
      in the versions of its own release. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>zooid.interop</groupId>
+  <parent>
+    <groupId>zooid.interop</groupId>
+    <artifactId>parent</artifactId>
+    <version>1</version>
+    <relativePath>../pom.xml</relativePath>
+  </parent>
   <artifactId>oracle</artifactId>
-  <version>1</version>
   <packaging>pom</packaging>
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
@@ -72,7 +76,7 @@
             <phase>package</phase>
             <goals><goal>copy-dependencies</goal></goals>
             <configuration>
-              <outputDirectory>${project.basedir}/lib</outputDirectory>
+              <outputDirectory>${out}/lib</outputDirectory>
               <includeScope>runtime</includeScope>
             </configuration>
           </execution>

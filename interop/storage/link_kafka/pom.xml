@@ -4,9 +4,13 @@
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>zooid.interop</groupId>
+  <parent>
+    <groupId>zooid.interop</groupId>
+    <artifactId>parent</artifactId>
+    <version>1</version>
+    <relativePath>../../harness/pom.xml</relativePath>
+  </parent>
   <artifactId>link-kafka</artifactId>
-  <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
     <dependency>

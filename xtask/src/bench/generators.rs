@@ -116,6 +116,7 @@ fn java_client_classes() -> PathBuf {
 pub(crate) fn compile_java_client() -> Result<()> {
     let mut javac = Command::new("javac");
     javac
+        .args(["--release", "25"])
         .args(["-nowarn", "-proc:none", "-cp", &java_class_path(), "-d"])
         .arg(java_client_classes());
     succeed(javac.arg(repo().join("xtask/src/bench/JavaClientLoad.java")))
