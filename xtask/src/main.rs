@@ -13,6 +13,7 @@ mod instructions;
 mod job;
 mod lanes;
 mod lines;
+mod lint;
 mod parts;
 mod release_check;
 mod run;

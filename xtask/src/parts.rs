@@ -60,6 +60,8 @@ pub(crate) enum Kind {
     Command(&'static [&'static str]),
     /// One command that counts its checks as suites do.
     Checks(&'static [&'static str]),
+    /// The linters of a language.
+    Lint(Language),
     /// Builds the programs that suites run.
     Build,
     /// The tests of the packages that these Cargo arguments select.
@@ -75,6 +77,14 @@ pub(crate) enum Kind {
     Install,
     /// A directory `interop/GROUP/NAME`, which `interop/run` installs and runs.
     Suite,
+}
+
+/// A language whose linter takes a list of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Language {
+    Python,
+    Shell,
+    Go,
 }
 
 impl Part {
@@ -129,7 +139,6 @@ const TIMEOUT_S: u64 = 25 * 60;
 /// On a slow machine, the duration of a cold build with all tests, or of all suites.
 const LONG_TIMEOUT_S: u64 = 45 * 60;
 
-const RUFF: &[&str] = &["ruff", "check", "--no-cache", "--select", "E4,E7,E9,F", "."];
 const DENY: &[&str] = &[
     "cargo", "deny", "--locked", "check", "bans", "licenses", "sources",
 ];
@@ -218,8 +227,12 @@ pub(crate) const PARTS: &[Part] = &[
         "fuzz targets on the saved corpus"),
     suite(Checks, "typecheck", 10, &[],
         "mypy on the suites' Python source").first_tier().uses(&[]),
-    part(Checks, "ruff", 5, &["python3", "ruff"], Kind::Command(RUFF),
+    part(Checks, "ruff", 5, &["python3", "ruff"], Kind::Lint(Language::Python),
         "Python lints").first_tier(),
+    part(Checks, "shellcheck", 5, &["shellcheck"], Kind::Lint(Language::Shell),
+        "shell lints").first_tier(),
+    part(Checks, "go-lint", 5, &["go"], Kind::Lint(Language::Go),
+        "gofmt and go vet").first_tier(),
     part(Checks, "deny", 5, &["cargo-deny"], Kind::Command(DENY),
         "dependency licences, bans and sources").first_tier(),
     part(Checks, "clippy", 5, WORKSPACE_TOOLS, Kind::Warnings(&["test", "--no-run"]),

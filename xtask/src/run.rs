@@ -15,7 +15,7 @@ use crate::job::{self, Ended};
 use crate::parts::{BUILD, Kind, Part, Stage, TEST_FEATURES, ZOOID};
 use crate::summary::{self, Tally};
 use crate::test::duration;
-use crate::{repo, target, tested, tidy, tools};
+use crate::{lint, repo, target, tested, tidy, tools};
 
 /// The number of log lines shown for a failed part.
 const MAX_TAIL_LINES: usize = 50;
@@ -148,6 +148,10 @@ pub(crate) fn execute(
             let mut command = command(options, words);
             command.args(&options.overrides.arguments);
             finish(part, options, part.name, command, summary::of_suite, output)
+        }
+        Kind::Lint(language) => {
+            let command = command(options, &lint::command(*language)?);
+            finish(part, options, part.name, command, uncounted, output)
         }
         Kind::Build => {
             let mut command = cargo(options, &["build", TEST_FEATURES]);

@@ -17,7 +17,7 @@ struct Tool {
 enum Source {
     /// A Debian package.
     Debian(&'static str),
-    /// A package from conda-forge, for a language whose version in Debian is too old. Only these programs enter `PATH`, each with
+    /// A package from conda-forge, for a tool whose version in Debian is too old. Only these programs enter `PATH`, each with
     /// its arguments.
     Conda {
         package: &'static str,
@@ -75,12 +75,25 @@ const TOOLS: &[Tool] = &[
         check: &["tmux", "-V"],
         source: Source::Debian("tmux"),
     },
+    // The default rules of these two linters change between releases.
     Tool {
         name: "ruff",
-        check: &["ruff", "--version"],
+        check: &["sh", "-c", "ruff --version | grep -Fqx 'ruff 0.17.9'"],
         source: Source::Wheel {
             name: "ruff",
             version: "0.17.9",
+        },
+    },
+    Tool {
+        name: "shellcheck",
+        check: &[
+            "sh",
+            "-c",
+            "shellcheck --version | grep -Fqx 'version: 0.11.0'",
+        ],
+        source: Source::Conda {
+            package: "shellcheck=0.11.0",
+            programs: &["shellcheck"],
         },
     },
     // A runtime without the compiler is not enough.
