@@ -21,3 +21,10 @@ jobs:
     with:
       name: simulator
       script: cargo xtask sim --for 2h --seed "$((GITHUB_RUN_NUMBER * 1000000))"
+
+  advisories:
+    uses: ./.github/workflows/test.yml
+    with:
+      name: advisories
+      timeout-minutes: 30
+      script: cargo xtask test advisories

@@ -415,6 +415,17 @@ pub(crate) const QUICK: Part = part(
 )
 .only_by_name();
 
+/// Runs nightly and by name. No change or release waits for it, because its result depends on a database on the network.
+pub(crate) const ADVISORIES: Part = part(
+    Checks,
+    "advisories",
+    0,
+    &["cargo-deny"],
+    Kind::Command(&["cargo", "deny", "--locked", "check", "advisories"]),
+    "RustSec advisories for the dependencies",
+)
+.only_by_name();
+
 /// Benchmarks in `interop/`, which are run manually.
 const MEASUREMENTS: &[&str] = &["failover"];
 

@@ -123,3 +123,7 @@ def test_the_check_and_the_simulator_are_scheduled_with_new_seeds():
     check, search = workflow["jobs"]["check"], script(workflow["jobs"]["simulator"])
     assert check["uses"] == CHECK and "if" not in check and "github.run_number" in check["with"]["seed"]
     assert search.startswith("cargo xtask sim --for ") and "GITHUB_RUN_NUMBER" in search
+
+
+def test_advisories_are_checked_nightly() -> None:
+    assert script(load("nightly.yml")["jobs"]["advisories"]) == "cargo xtask test advisories"

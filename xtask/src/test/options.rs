@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use super::Run;
 use crate::changed;
-use crate::parts::{PARTS, Part, QUICK, Tier};
+use crate::parts::{ADVISORIES, PARTS, Part, QUICK, Tier};
 use crate::run::{Overrides, SuiteOptions};
 
 /// Options from the command line and the environment.
@@ -134,7 +134,7 @@ impl Selection<'_> {
 }
 
 fn all_parts() -> impl Iterator<Item = &'static Part> {
-    PARTS.iter().chain([&QUICK])
+    PARTS.iter().chain([&QUICK, &ADVISORIES])
 }
 
 #[cfg(test)]
@@ -156,9 +156,9 @@ mod tests {
     }
 
     #[test]
-    fn the_two_tiers_omit_only_the_systems_and_quick() {
+    fn the_two_tiers_omit_only_the_parts_that_run_by_name() {
         let mut omitted = names(&["--list"]);
-        assert_eq!(omitted.len(), PARTS.len() + 1);
+        assert_eq!(omitted.len(), PARTS.len() + 2);
         omitted.retain(|name| !names(&[]).contains(name) && !names(&["--rest"]).contains(name));
         assert_eq!(
             omitted,
@@ -168,7 +168,8 @@ mod tests {
                 "hadoop",
                 "solr",
                 "clickhouse-replicas",
-                "quick"
+                "quick",
+                "advisories"
             ]
         );
         assert!(names(&["solr"]).contains(&"solr"));
