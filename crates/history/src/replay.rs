@@ -241,23 +241,6 @@ pub fn replay_chain(
     Ok(rebuild(archive, chain, &Selection::all(), limit, true)?.0)
 }
 
-/// Like [`replay_chain`], but returns `None` if the chain's snapshot is not exact at the restore point.
-pub fn replay_exact_chain(
-    archive: &Archive,
-    chain: &RestoreChain,
-) -> Result<Option<TreeAt>, ChainError> {
-    let (state, is_inexact) = rebuild(archive, chain, &Selection::all(), None, true)?;
-    Ok((!is_inexact).then_some(state))
-}
-
-/// Like [`replay_chain`], but ignores the digests. Use it only where a replay to a later point has verified the chain.
-pub fn replay_verified_chain(
-    archive: &Archive,
-    chain: &RestoreChain,
-) -> Result<TreeAt, ChainError> {
-    Ok(rebuild(archive, chain, &Selection::all(), None, false)?.0)
-}
-
 /// Also returns [`Recovery::is_inexact`].
 pub(crate) fn rebuild(
     archive: &Archive,

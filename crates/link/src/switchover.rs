@@ -162,12 +162,7 @@ impl Switchover<'_> {
     ///
     /// # Errors
     /// The switchover would fail.
-    pub async fn dry_run(&self) -> Result<Plan, SwitchoverError> {
-        self.dry_run_with(CounterGapPolicy::Refuse).await
-    }
-
-    /// Plans the switchover without changing anything.
-    pub async fn dry_run_with(&self, gaps: CounterGapPolicy) -> Result<Plan, SwitchoverError> {
+    pub async fn dry_run(&self, gaps: CounterGapPolicy) -> Result<Plan, SwitchoverError> {
         let (link, options) = self.load().await?;
         self.check_source(std::future::pending()).await?;
         let plan = async {
@@ -197,14 +192,6 @@ impl Switchover<'_> {
     /// # Errors
     /// The switchover was rolled back, or must be run again.
     pub async fn run(
-        &self,
-        stop: impl Future<Output = ()>,
-    ) -> Result<SwitchoverResult, SwitchoverError> {
-        self.run_with(CounterGapPolicy::Refuse, stop).await
-    }
-
-    /// Performs the switchover, unless `stop` completes first.
-    pub async fn run_with(
         &self,
         gaps: CounterGapPolicy,
         stop: impl Future<Output = ()>,

@@ -34,7 +34,6 @@ pub use backup::verify::verify_in_slices;
 pub use doctor::clone_exposure::check_listen_on_all;
 pub use doctor::readable_secrets::check as check_readable_secrets;
 pub use recover::choices::RecoveryChoices;
-pub use restore::directory::to_directory_with as restore_with;
 pub use restore::directory::{RestoreChoices, RestoredDirectory};
 pub use storage::kept_membership::check_founder;
 pub use zooid_runtime::platform;

@@ -223,11 +223,6 @@ impl<'f> LogScan<'f> {
         self.reader.as_ref().map_or(0, LogReader::position)
     }
 
-    /// Returns the highest zxid so far, including the base.
-    pub fn highest_zxid(&self) -> Option<i64> {
-        self.previous
-    }
-
     /// Returns the statistics so far.
     pub fn stats(&self) -> &ScanStats {
         &self.stats

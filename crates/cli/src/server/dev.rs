@@ -62,7 +62,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<ExitCode> {
 
 async fn serve(args: &DevArgs) -> Result<()> {
     let warn = |text: &str| print_error(&format!("zooid: warning: {}", escape(text)));
-    let mut ensemble = DevEnsemble::start_with(args.port, &args.set, warn, || {
+    let mut ensemble = DevEnsemble::start(args.port, &args.set, warn, || {
         let mut command = Command::new(platform::current_exe());
         command.arg0("zooid").arg("dev-member");
         command

@@ -8,6 +8,7 @@ use std::task::Poll;
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl, perms};
+use zooid_link::CounterGapPolicy::Refuse;
 use zooid_link::promote::promote;
 use zooid_link::status::{self, LinkCondition};
 use zooid_link::supervisor::{LinkExitReason, Shutdown, Supervisor};
@@ -186,7 +187,7 @@ async fn a_switchover_that_is_killed_after_any_step_can_be_run_again() {
             let progress = |step| is_fencing.set(is_fencing.get() || step == Progress::Fencing);
             let switchover = switchover(&name, (from, to), &trust, &progress);
             if kill_after > 0 {
-                let mut run = pin!(switchover.run(pending()));
+                let mut run = pin!(switchover.run(Refuse, pending()));
                 run_until(run.as_mut(), &is_fencing).await;
                 let taken = loop {
                     let taken = steps_taken(&name, (from, to), &reverse).await;
@@ -204,7 +205,7 @@ async fn a_switchover_that_is_killed_after_any_step_can_be_run_again() {
                 assert_eq!(condition, expected);
             }
 
-            let outcome = switchover.run(pending()).await.unwrap();
+            let outcome = switchover.run(Refuse, pending()).await.unwrap();
             assert_eq!(task.await.unwrap().unwrap(), LinkExitReason::Ended);
             let taken = steps_taken(&name, (from, to), &reverse).await;
             assert_eq!(taken, [true; 7], "killed after step {kill_after}");
@@ -230,7 +231,7 @@ async fn a_node_that_becomes_unreadable_after_the_comparison_stops_the_switchove
         let is_fencing = Cell::new(false);
         let progress = |step| is_fencing.set(is_fencing.get() || step == Progress::Fencing);
         let switchover = switchover("dr", (&a, &b), &trust, &progress);
-        let mut run = pin!(switchover.run(pending()));
+        let mut run = pin!(switchover.run(Refuse, pending()));
         run_until(run.as_mut(), &is_fencing).await;
         let write_only = [Acl::new(perms::ALL & !perms::READ, "world", "anyone")];
         a.client
@@ -262,7 +263,7 @@ async fn a_switchover_fails_if_its_fence_is_removed() {
         let is_ending = Cell::new(false);
         let progress = |step| is_ending.set(is_ending.get() || step == Progress::Ending);
         let switchover = switchover("dr", (&a, &b), &trust, &progress);
-        let mut run = pin!(switchover.run(pending()));
+        let mut run = pin!(switchover.run(Refuse, pending()));
         run_until(run.as_mut(), &is_ending).await;
         a.client.delete("/zooid/closed", None).await.unwrap();
         a.create("/app/lost", CreateMode::Persistent).await;
@@ -290,14 +291,14 @@ async fn a_dry_run_checks_the_permission_to_fence() {
         a.create("/app/member", CreateMode::Ephemeral).await;
         let _task = link("dr", &a, &b).await;
         let switchover = switchover("dr", (&a, &b), &trust, &|_| {});
-        assert_eq!(switchover.dry_run().await.unwrap().roots, ["/app"]);
+        assert_eq!(switchover.dry_run(Refuse).await.unwrap().roots, ["/app"]);
         assert!(a.client.exists("/zooid/closed").await.unwrap().is_none());
         let private = [Acl::new(perms::ALL, "digest", "ann:x")];
         let created = a
             .client
             .create("/other", b"", &private, CreateMode::Persistent);
         created.await.unwrap();
-        let failure = switchover.dry_run().await.unwrap_err();
+        let failure = switchover.dry_run(Refuse).await.unwrap_err();
         let error = format!("{:#}", failure.error);
         assert!(error.contains("authenticate as super"), "{error}");
         assert_eq!(failure.side, WritableSide::Source);
@@ -322,7 +323,7 @@ async fn an_interrupted_switchover_unfences_the_source() {
             }
         };
         let switchover = switchover("dr", (&a, &b), &trust, &progress);
-        let failure = switchover.run(fenced.notified()).await.unwrap_err();
+        let failure = switchover.run(Refuse, fenced.notified()).await.unwrap_err();
         assert_eq!(failure.side, WritableSide::Source, "{failure:?}");
         assert!(!a.is_fenced().await && !task.is_finished());
         let link = status::read(&b.client, "dr").await.unwrap();

@@ -50,15 +50,11 @@ pub struct DevMember {
 impl DevEnsemble {
     /// Writes the files and starts the members, on consecutive client ports from `first_port` or on any free ones.
     /// `server` returns a command that accepts `--config` and calls [`exit_with_parent`].
+    /// `settings` replace the defaults, and `warn` gets the warnings about them.
     ///
     /// # Errors
     /// A requested port is in use, or a file or process cannot be created.
-    pub fn start(first_port: Option<u16>, server: impl Fn() -> Command) -> Result<DevEnsemble> {
-        DevEnsemble::start_with(first_port, &[], |_| {}, server)
-    }
-
-    /// Like [`DevEnsemble::start`], with settings that replace the defaults. `warn` gets the warnings about them.
-    pub fn start_with(
+    pub fn start(
         first_port: Option<u16>,
         settings: &[(String, String)],
         warn: impl Fn(&str),

@@ -66,12 +66,7 @@ struct RecoveryRecord<'a> {
 }
 
 /// Reads the data directories and probes the other members. Changes nothing.
-pub async fn assess(options: &RecoverOptions) -> anyhow::Result<Assessment> {
-    assess_with(options, RecoveryChoices::default()).await
-}
-
-/// Examines the data and asks the other members, without changing anything.
-pub async fn assess_with(
+pub async fn assess(
     options: &RecoverOptions,
     choices: RecoveryChoices,
 ) -> anyhow::Result<Assessment> {
@@ -155,14 +150,6 @@ fn last_membership(file: Option<&Path>, member: &MemberData) -> anyhow::Result<M
 /// Returns `None` and changes nothing if the assessment has blockers. An absent voter that was not
 /// declared lost is added to them.
 pub fn recover(
-    assessment: &mut Assessment,
-    options: &RecoverOptions,
-) -> anyhow::Result<Option<Recovery>> {
-    recover_with(assessment, options, RecoveryChoices::default())
-}
-
-/// Makes this data the start of a new ensemble.
-pub fn recover_with(
     assessment: &mut Assessment,
     options: &RecoverOptions,
     choices: RecoveryChoices,

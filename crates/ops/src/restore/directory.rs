@@ -76,21 +76,7 @@ pub struct DirectoryRestoreResult {
     pub expired_sessions: usize,
 }
 
-/// Fills the directories with the state at `at`.
-///
-/// If this fails on directories without data, or after it has started writing, no Zooid server starts
-/// on them until a restore succeeds.
-pub async fn to_directory(
-    backup: &BackupSource,
-    at: &PointInTime,
-    options: &DirectoryOptions,
-    notify: &mut dyn FnMut(RestoreWarning),
-) -> anyhow::Result<DirectoryRestoreResult> {
-    let restored = to_directory_with(backup, at, options, RestoreChoices::default(), notify);
-    Ok(restored.await?.result)
-}
-
-/// A completed restore, with what [`DirectoryRestoreResult`] has no room for.
+/// A completed restore.
 pub struct RestoredDirectory {
     /// What was restored.
     pub result: DirectoryRestoreResult,
@@ -98,7 +84,7 @@ pub struct RestoredDirectory {
     pub unused_membership: Option<Membership>,
 }
 
-/// The options that [`DirectoryOptions`] has no room for.
+/// The operator's choices about zxids and access rules.
 #[derive(Clone, Copy, Default)]
 pub struct RestoreChoices {
     /// All later zxids exceed this one.
@@ -107,8 +93,11 @@ pub struct RestoreChoices {
     pub policy_at: Option<PointInTime>,
 }
 
-/// Like [`to_directory`], with further options.
-pub async fn to_directory_with(
+/// Fills the directories with the state at `at`.
+///
+/// If this fails on directories without data, or after it has started writing, no Zooid server starts
+/// on them until a restore succeeds.
+pub async fn to_directory(
     backup: &BackupSource,
     at: &PointInTime,
     options: &DirectoryOptions,

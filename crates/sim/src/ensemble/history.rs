@@ -161,14 +161,6 @@ impl Histories {
         chain
     }
 
-    /// The zxids that `chain` has after its prefix `prefix`, oldest first.
-    pub fn zxids_after(&self, chain: HistoryId, prefix: HistoryId) -> Vec<i64> {
-        self.txns_after(chain, prefix)
-            .iter()
-            .map(|txn| txn.zxid)
-            .collect()
-    }
-
     /// The transactions that `chain` has after its prefix `prefix`, oldest first.
     pub(crate) fn txns_after(&self, mut chain: HistoryId, prefix: HistoryId) -> Vec<Proposal> {
         let mut txns = Vec::new();

@@ -129,7 +129,7 @@ async fn switch(
         false => CounterGapPolicy::Refuse,
     };
     if args.dry_run {
-        let plan = switchover.dry_run_with(gaps).await.map_err(explain)?;
+        let plan = switchover.dry_run(gaps).await.map_err(explain)?;
         return Ok(format!(
             "The switchover is possible. It fences {} in the source, with an estimated write outage of {:.2} s.\n{}\n",
             plan.roots.join(", "),
@@ -137,7 +137,7 @@ async fn switch(
             reverse_command(args, to, plan.reverse)
         ));
     }
-    let outcome = switchover.run_with(gaps, signals::stop()?).await;
+    let outcome = switchover.run(gaps, signals::stop()?).await;
     let outcome = outcome.map_err(explain)?;
     warn_about(&outcome.cleanup);
     let outage = outcome

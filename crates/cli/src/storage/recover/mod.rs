@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use zooid_ops::RecoveryChoices;
-use zooid_ops::recover::{RecoverOptions, assess_with, recover_with};
+use zooid_ops::recover::{RecoverOptions, assess, recover};
 use zooid_ops::shell::quote;
 
 use crate::shared::executor;
@@ -79,12 +79,10 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         is_alone: args.alone,
         above_zxid: args.minimum.above_zxid,
     };
-    let assess = || executor::block_on(assess_with(&options, choices));
+    let assess = || executor::block_on(assess(&options, choices));
     let mut assessment = during("inspecting", assess)??;
     let recovery = match args.yes {
-        true => during("recovering", || {
-            recover_with(&mut assessment, &options, choices)
-        })?,
+        true => during("recovering", || recover(&mut assessment, &options, choices))?,
         false => None,
     };
     output::print(&match args.json {

@@ -13,7 +13,7 @@ use zooid_client::Options;
 use zooid_ops::restore::{
     self, BackupSource, DirectoryOptions, LiveOptions, RestoreWarning, Scope, Source,
 };
-use zooid_ops::{RestoreChoices, RestoredDirectory, restore_with};
+use zooid_ops::{RestoreChoices, RestoredDirectory};
 use zooid_options::SessionArgs;
 use zooid_store::DataDirs;
 
@@ -222,7 +222,11 @@ fn to_directory(args: &RestoreArgs, backup: &BackupSource) -> anyhow::Result<Exi
         policy_at: args.policy_at,
     };
     let _watchdog = args.memory.watch(1);
-    let run = || block_on(restore_with(backup, &args.at, &options, choices, &mut warn));
+    let run = || {
+        block_on(zooid_ops::restore::to_directory(
+            backup, &args.at, &options, choices, &mut warn,
+        ))
+    };
     let RestoredDirectory {
         result: restored,
         unused_membership,
