@@ -100,7 +100,14 @@ impl Server {
 
     fn session(&self, which: usize) -> Option<i64> {
         let client = self.conns.get(&which)?;
-        Some(client.conn.link().counters.session.load(Ordering::Relaxed))
+        Some(
+            client
+                .conn
+                .handle()
+                .counters
+                .session
+                .load(Ordering::Relaxed),
+        )
     }
 
     /// Executes the input as steps, each with a kind, a connection, a length and a payload.
@@ -178,15 +185,15 @@ impl Server {
     fn open(&mut self, which: usize) {
         let peer = ([127, 0, 0, 1], 40_000).into();
         let id = self.shared.next_conn();
-        let link = Arc::new(ConnHandle::new(
+        let handle = Arc::new(ConnHandle::new(
             id,
             peer,
             self.now.wall_ms,
             Box::new(NoopWake),
         ));
-        self.shared.links.write().insert(id, link.clone());
+        self.shared.handles.write().insert(id, handle.clone());
         let client = Client {
-            conn: Conn::new(self.shared.clone(), link),
+            conn: Conn::new(self.shared.clone(), handle),
             input: Vec::new(),
             over: false,
         };
@@ -222,7 +229,7 @@ impl Server {
             match progress.next {
                 DriverAction::Again if sent < MAX_OUTPUT => {}
                 DriverAction::More | DriverAction::Wait => return,
-                DriverAction::Prove => {
+                DriverAction::Authenticate => {
                     let proof = client.conn.take_auth_request().expect("something to judge");
                     client.conn.set_auth_result(proof.verify());
                 }
@@ -259,7 +266,7 @@ impl Server {
             let mut waiting: Vec<usize> = self.conns.keys().copied().collect();
             waiting.retain(|which| {
                 let client = &self.conns[which];
-                !client.over && client.conn.link().has_pending_output()
+                !client.over && client.conn.handle().has_pending_output()
             });
             if waiting.is_empty() && !self.core.has_appends() && self.core.in_flight() == 0 {
                 return;
@@ -287,7 +294,7 @@ impl Server {
         same(&replayed, &self.shared.tree.read());
 
         self.conns.clear();
-        assert!(self.shared.links.read().is_empty());
+        assert!(self.shared.handles.read().is_empty());
         self.tick(10 * i64::from(TIMEOUT_MS.max(60_000)));
         assert!(
             self.shared.sessions.is_empty(),

@@ -48,10 +48,7 @@ pub use query::{
 };
 pub use reader::{LocalLog, LogItem, ReadItem, TransactionReader};
 pub use replay::replay_selected;
-pub use replay::{
-    ChainError, HistoryEvent, Transaction, TreeAt, Visitor, replay_chain, replay_exact_chain,
-    replay_verified_chain,
-};
+pub use replay::{ChainError, HistoryEvent, Transaction, TreeAt, Visitor, replay_chain};
 pub use restore::{NodeState, RestoreAction, RestorePreview, restore_action};
 pub use segment::{Segment, SegmentItem};
 pub use sources::UnavailablePoint;

@@ -22,7 +22,7 @@ struct Server {
     out: Vec<u8>,
     submits: Vec<Submission>,
     /// The other end of each connection to a member.
-    links: BTreeMap<ConnId, (usize, ConnId)>,
+    handles: BTreeMap<ConnId, (usize, ConnId)>,
 }
 
 impl Server {
@@ -50,7 +50,7 @@ impl Server {
             conn: connect(&shared),
             out: Vec::new(),
             submits: Vec::new(),
-            links: BTreeMap::new(),
+            handles: BTreeMap::new(),
         }
     }
 
@@ -140,9 +140,9 @@ impl Ensemble {
                 conn, sid, port, ..
             } => {
                 let to = sid as usize - 1;
-                let accepted = ConnId::accepted(self.servers[to].links.len() as u64);
-                self.servers[index].links.insert(conn, (to, accepted));
-                self.servers[to].links.insert(accepted, (index, conn));
+                let accepted = ConnId::accepted(self.servers[to].handles.len() as u64);
+                self.servers[index].handles.insert(conn, (to, accepted));
+                self.servers[to].handles.insert(accepted, (index, conn));
                 self.input(
                     to,
                     Input::Accepted {
@@ -153,11 +153,11 @@ impl Ensemble {
                 self.input(index, Input::Dialed { conn });
             }
             Effect::Send { conn, ref bytes } => {
-                let (to, conn) = self.servers[index].links[&conn];
+                let (to, conn) = self.servers[index].handles[&conn];
                 self.input(to, Input::Received { conn, bytes });
             }
             Effect::Close { conn } => {
-                let (to, conn) = self.servers[index].links[&conn];
+                let (to, conn) = self.servers[index].handles[&conn];
                 self.input(to, Input::Closed { conn });
             }
             _ => {}

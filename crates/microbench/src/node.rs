@@ -141,7 +141,7 @@ impl ServerFixture {
         self.core.durable(durable.expect("something was written"));
         assert!(!self.core.advance(), "one call applies so few");
         // An event and the reply each wake the connection.
-        let has_event = self.conn.link().pending_events() > 0;
+        let has_event = self.conn.handle().pending_events() > 0;
         assert_eq!(self.core.take_woken().len(), 1 + usize::from(has_event));
         self.receive(&[]);
         assert_eq!(black_box(&self.out).len(), expected);
@@ -174,9 +174,9 @@ pub(crate) fn handshake() -> (Vec<u8>, usize) {
 pub(crate) fn connect(shared: &Arc<ServerState>) -> Conn {
     let peer = ([127, 0, 0, 1], 40_000).into();
     let id = shared.next_conn();
-    let link = Arc::new(ConnHandle::new(id, peer, TIME_MS, Box::new(NoopWake)));
-    shared.links.write().insert(id, link.clone());
-    Conn::new(shared.clone(), link)
+    let handle = Arc::new(ConnHandle::new(id, peer, TIME_MS, Box::new(NoopWake)));
+    shared.handles.write().insert(id, handle.clone());
+    Conn::new(shared.clone(), handle)
 }
 
 fn frames(requests: impl IntoIterator<Item = Vec<u8>>) -> Vec<Vec<u8>> {

@@ -55,7 +55,7 @@ pub use access::subtree_acls::{
     explain_access, explain_unmatchable, validate_rule, validate_rule_syntax,
 };
 pub use access::subtree_requests::RequestCounts;
-pub use access::{acl, administrators, audit, auth, limit_rules as limits, write_fences as closed};
+pub use access::{acl, administrators, audit, auth, limit_rules, write_fences};
 pub use clients::account::active::ActiveLimits;
 pub use clients::account::demand::{Demand, demands};
 pub use clients::account::watches::required_watch_bytes;
@@ -67,7 +67,7 @@ pub use clients::sessions::events::{
 pub use clients::sessions::passwords::{
     MemberSupport, PasswordSetting, PasswordState, has_secret_password,
 };
-pub use clients::{account, handle as link, keeper, scheduler, sessions, throttle};
+pub use clients::{account, handle, keeper, scheduler, sessions, throttle};
 pub use conn::submission::Submission;
 pub use metrics::{cost, ensemble_stats, hottest, namespaces, operations, ranking, stages, stats};
 pub use persistence::disk::disk_job;
@@ -79,8 +79,8 @@ pub use persistence::recover::loader::{BatchExecutor, set_batch_executor};
 pub use persistence::recover::selection::{Depth, Selection};
 pub use persistence::transfer::guarded::GuardedNodes;
 pub use persistence::{
-    backlog, disk, expected_files as storage, feed, log, provenance, recover, scrub, snapshot,
-    startup, transfer,
+    backlog, disk, expected_files, feed, log, provenance, recover, scrub, snapshot, startup,
+    transfer,
 };
 pub use state::leader_priority::LeaderPriority;
 pub use state::shared::access_change::AccessChange;

@@ -23,7 +23,7 @@ pub use zooid_runtime::settings::reload::{Change, Edits, LockedOutClient, Plan, 
 use zooid_runtime::{CommitPolicy, FinishReload, ListUsers, PolicyPlan};
 
 use crate::access::policy_views::PolicyViews;
-use crate::administrator::{Administrator, CallError, Member};
+use crate::administrator::{Administrator, CallError, MemberEndpoint};
 
 /// The members that a reload changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,19 +46,19 @@ pub struct Reload {
     /// Whether a member runs a server that cannot reload.
     has_unsupported: bool,
     /// The effect on each member, by ascending server ID.
-    pub plans: Vec<(Member, Plan)>,
+    pub plans: Vec<(MemberEndpoint, Plan)>,
     /// The members that [`Scope::Available`] leaves out, each with the reason.
-    pub skipped: Vec<(Member, String)>,
+    pub skipped: Vec<(MemberEndpoint, String)>,
 }
 
 /// The members' answers to a request for their plans.
 struct PlanReplies {
     /// By ascending server ID. There is at least one.
-    plans: Vec<(Member, Plan)>,
+    plans: Vec<(MemberEndpoint, Plan)>,
     /// The members that are unreachable or cannot reload, each with the reason.
-    skipped: Vec<(Member, String)>,
+    skipped: Vec<(MemberEndpoint, String)>,
     /// The servers that have refused the reload, but are no longer members.
-    removed: Vec<(Member, String)>,
+    removed: Vec<(MemberEndpoint, String)>,
     /// Whether a member runs a server that cannot reload.
     has_unsupported: bool,
 }
@@ -87,7 +87,7 @@ impl PlanReplies {
         for (member, reply) in replies {
             match reply {
                 // The plan has the member's own server ID, which the caller may not have known.
-                Ok(plan) => plans.push((Member::new(plan.id, member.address), plan)),
+                Ok(plan) => plans.push((MemberEndpoint::new(plan.id, member.address), plan)),
                 Err(error @ (CallError::Unreachable(_) | CallError::Unsupported)) => {
                     skipped.push((member, error.to_string()))
                 }
@@ -285,7 +285,7 @@ impl Reload {
     }
 
     /// A member that can submit a change of the policy, or `None` if each member must change its own files instead.
-    fn submitter(&self) -> Option<&Member> {
+    fn submitter(&self) -> Option<&MemberEndpoint> {
         let candidates = self.plans.iter().filter(|(_, plan)| plan.policy.is_serving);
         // Any candidate can submit an ordinary change. In a reset, the submitter restores the last valid policy that it has kept, so
         // the one with the highest saved version is chosen.
@@ -443,7 +443,7 @@ impl Reload {
 /// Waits until `member` has the policy `version`, and has it apply the `remainder`.
 async fn finish_member(
     admin: &Administrator,
-    member: &Member,
+    member: &MemberEndpoint,
     version: i64,
     remainder: Option<Edits>,
 ) -> Result<(), CallError> {
@@ -520,19 +520,19 @@ pub async fn users(
 }
 
 /// Returns the servers that are in a membership but have no plan.
-fn without_plan(plans: &[(Member, Plan)]) -> Vec<(Member, String)> {
+fn without_plan(plans: &[(MemberEndpoint, Plan)]) -> Vec<(MemberEndpoint, String)> {
     let mut ids = BTreeSet::from_iter(plans.iter().flat_map(|(_, plan)| &plan.members));
     ids.retain(|id| plans.iter().all(|(_, plan)| plan.id != Some(**id)));
     let why = "its client address is unknown: list all members in --server";
     // The address is unknown, so it is left empty.
     Vec::from_iter(
         ids.into_iter()
-            .map(|id| (Member::new(Some(*id), ""), why.to_owned())),
+            .map(|id| (MemberEndpoint::new(Some(*id), ""), why.to_owned())),
     )
 }
 
 /// Formats each member with its reason on an indented line, to follow an error message.
-fn list(reasons: &[(Member, String)]) -> String {
+fn list(reasons: &[(MemberEndpoint, String)]) -> String {
     reasons
         .iter()
         .map(|(member, why)| format!("\n  {member}: {why}"))

@@ -464,8 +464,8 @@ impl Disk {
         let content = self.inodes[&self.file(from)?].clone();
         self.next_inode += 1;
         self.inodes.insert(self.next_inode, content);
-        let link = DirectoryChange::Link(name(to), Entry::File(self.next_inode));
-        self.dir_of(to)?.change(link);
+        let handle = DirectoryChange::Link(name(to), Entry::File(self.next_inode));
+        self.dir_of(to)?.change(handle);
         self.dir_of(from)?
             .change(DirectoryChange::Unlink(name(from)));
         Ok(())

@@ -42,7 +42,7 @@ impl Client {
         now: ClockReading,
     ) -> Submission {
         self.xid += 1;
-        let link = Arc::new(ConnHandle::new(
+        let handle = Arc::new(ConnHandle::new(
             shared.next_conn(),
             ([127, 0, 0, 1], 1).into(),
             now.wall_ms,
@@ -56,7 +56,7 @@ impl Client {
             .collect();
         if sessions.is_empty() || sessions.len() < 6 && self.rng.once_in(12) {
             let timeout_ms = self.rng.of(&[6000, 10_000, 60_000]);
-            return Submission::open(shared, link, (timeout_ms, now.mono_ms));
+            return Submission::open(shared, handle, (timeout_ms, now.mono_ms));
         }
         let session = self.rng.of(&sessions);
         shared.sessions.touch(&session, session.timeout_ms(), now);
@@ -72,8 +72,8 @@ impl Client {
             create.write(&mut Writer::for_network(&mut body));
         }
         let request = WriteRequest {
-            ids: link.identities(),
-            link,
+            ids: handle.identities(),
+            handle,
             session,
             op,
             xid: self.xid,

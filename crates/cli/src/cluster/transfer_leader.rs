@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use zooid_ops::administrator::{Administrator, Member};
+use zooid_ops::administrator::{Administrator, MemberEndpoint};
 use zooid_ops::leadership;
 use zooid_probe::hosts::port_of;
 
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &TransferLeaderArgs) -> anyhow::Result<ExitCode> {
 fn administrator(args: &AdminArgs) -> anyhow::Result<Administrator> {
     let connection = args.connection()?;
     let has_default_port =
-        |member: Member| port_of(&member.address) == port_of(&connection.servers);
+        |member: MemberEndpoint| port_of(&member.address) == port_of(&connection.servers);
     match args.local(&connection) {
         Some(local) if args.names_local_member() => local,
         Some(Ok(local)) if local.local_member().is_some_and(has_default_port) => Ok(local),

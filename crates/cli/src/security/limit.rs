@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use serde::Serialize;
 use zooid_model::units::seconds;
-use zooid_node::limits::{Action, Rule, Subject};
+use zooid_node::limit_rules::{Action, Rule, Subject};
 use zooid_ops::access::limits;
 use zooid_ops::{LimitPreview, canonical_subject, is_mistyped_network};
 

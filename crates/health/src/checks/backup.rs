@@ -235,7 +235,7 @@ pub const HIDDEN_BACKUP_ERROR: &str = "ask as an administrator, or see its log";
 #[cfg(test)]
 mod tests {
     use super::*;
-
+    use crate::reports::self_report::BackupReport;
     use crate::testing::ensemble;
 
     #[test]

@@ -643,28 +643,28 @@ mod tests {
         fn wake(&self) {}
     }
 
-    fn link() -> ConnHandle {
+    fn handle() -> ConnHandle {
         ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake))
     }
 
     #[test]
     fn only_the_first_post_wakes() {
-        let link = link();
-        assert!(link.post(|mailbox| mailbox.events += 1));
-        assert!(!link.post(|mailbox| mailbox.events += 1));
-        assert_eq!(link.collect().unwrap().events, 2);
-        assert!(link.post(|mailbox| mailbox.events += 1));
-        assert!(link.post(|mailbox| mailbox.close = Some(CloseMode::Now)));
+        let handle = handle();
+        assert!(handle.post(|mailbox| mailbox.events += 1));
+        assert!(!handle.post(|mailbox| mailbox.events += 1));
+        assert_eq!(handle.collect().unwrap().events, 2);
+        assert!(handle.post(|mailbox| mailbox.events += 1));
+        assert!(handle.post(|mailbox| mailbox.close = Some(CloseMode::Now)));
     }
 
     #[test]
     fn total_unsent_output_is_bounded() {
         let limit = 1 << 20;
         let budget = Arc::new(AtomicI64::new(limit));
-        let stalled = link().with_memory_budget(budget.clone());
-        let reading = link().with_memory_budget(budget.clone());
-        let post = |link: &ConnHandle, bytes: usize| {
-            link.post(|mailbox| mailbox.frames.resize(mailbox.frames.len() + bytes, 7));
+        let stalled = handle().with_memory_budget(budget.clone());
+        let reading = handle().with_memory_budget(budget.clone());
+        let post = |handle: &ConnHandle, bytes: usize| {
+            handle.post(|mailbox| mailbox.frames.resize(mailbox.frames.len() + bytes, 7));
         };
         post(&stalled, GUARANTEED_UNSENT_BYTES);
         post(&reading, 1000);
@@ -692,9 +692,9 @@ mod tests {
             ..ClientLimits::default()
         };
         let account = Arc::new(ClientUsage::new(limits));
-        let [stalled, reading] = [(); 2].map(|()| link().with_account(account.clone()));
-        let post = |link: &ConnHandle, bytes: usize| {
-            link.post(|mailbox| mailbox.frames.resize(mailbox.frames.len() + bytes, 7));
+        let [stalled, reading] = [(); 2].map(|()| handle().with_account(account.clone()));
+        let post = |handle: &ConnHandle, bytes: usize| {
+            handle.post(|mailbox| mailbox.frames.resize(mailbox.frames.len() + bytes, 7));
         };
         post(&reading, GUARANTEED_UNSENT_BYTES);
         post(&stalled, (1 << 20) - GUARANTEED_UNSENT_BYTES);
@@ -713,55 +713,55 @@ mod tests {
 
     #[test]
     fn identities_are_bounded() {
-        let link = link();
+        let handle = handle();
         let id = |number: usize| {
             vec![crate::access::auth::ip_identity(
                 [10, 0, 1, number as u8].into(),
             )]
         };
         for number in 1..MAX_IDENTITIES {
-            assert!(link.add_identities(id(number)));
+            assert!(handle.add_identities(id(number)));
         }
-        assert_eq!(link.identities().len(), MAX_IDENTITIES);
-        assert!(link.add_identities(id(1)), "it has that one");
-        assert!(!link.add_identities(id(0)));
-        assert_eq!(link.identities().len(), MAX_IDENTITIES);
+        assert_eq!(handle.identities().len(), MAX_IDENTITIES);
+        assert!(handle.add_identities(id(1)), "it has that one");
+        assert!(!handle.add_identities(id(0)));
+        assert_eq!(handle.identities().len(), MAX_IDENTITIES);
     }
 
     #[test]
     fn unsent_output_per_connection_is_bounded() {
-        let link = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
+        let handle = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
         let event = [7; 4096];
         for _ in 0..MAX_WAITING_BYTES / event.len() {
-            link.post(|mailbox| mailbox.frames.extend_from_slice(&event));
+            handle.post(|mailbox| mailbox.frames.extend_from_slice(&event));
         }
-        assert!(!link.ends_now());
+        assert!(!handle.ends_now());
         for _ in 0..3 {
-            link.post(|mailbox| mailbox.frames.extend_from_slice(&event));
-            assert!(link.ends_now());
+            handle.post(|mailbox| mailbox.frames.extend_from_slice(&event));
+            assert!(handle.ends_now());
         }
-        assert_eq!(link.exceeded_limit().unwrap().key, "waitingBytes.session");
-        let left = link.collect().unwrap();
+        assert_eq!(handle.exceeded_limit().unwrap().key, "waitingBytes.session");
+        let left = handle.collect().unwrap();
         assert_eq!(left.close, Some(CloseMode::Overflow));
         assert_eq!(left.frames.capacity(), 0);
     }
 
     #[test]
     fn nothing_is_sent_after_a_close() {
-        let link = link();
-        link.post(|mailbox| mailbox.frames.push(1));
-        link.close(CloseMode::Flush);
-        link.post(|mailbox| mailbox.frames.push(2));
-        assert_eq!(link.collect().unwrap().frames, [1]);
+        let handle = handle();
+        handle.post(|mailbox| mailbox.frames.push(1));
+        handle.close(CloseMode::Flush);
+        handle.post(|mailbox| mailbox.frames.push(2));
+        assert_eq!(handle.collect().unwrap().frames, [1]);
     }
 
     #[test]
     fn an_orderly_close_flushes_output() {
-        let link = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
-        link.close(CloseMode::Flush);
-        assert!(!link.ends_now());
-        let link = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
-        link.close(CloseMode::Now);
-        assert!(link.ends_now());
+        let handle = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
+        handle.close(CloseMode::Flush);
+        assert!(!handle.ends_now());
+        let handle = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
+        handle.close(CloseMode::Now);
+        assert!(handle.ends_now());
     }
 }

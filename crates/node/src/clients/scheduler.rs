@@ -76,17 +76,18 @@ impl Scheduler {
 
     /// Queues for one slice of reads, which is `expected` to cost this much. Returns `None` if no
     /// permit is needed.
-    pub(crate) fn request_read(&self, link: &Arc<ConnHandle>, expected: Cost) -> Option<Ticket> {
+    pub(crate) fn request_read(&self, handle: &Arc<ConnHandle>, expected: Cost) -> Option<Ticket> {
         let threads = self.read_threads.load(Relaxed);
         let share = expected.clamp(READ_SLICE, READS_PER_THREAD);
         let capacity = READS_PER_THREAD.times(threads);
-        (threads > 0).then(|| self.reads.request(link, share, expected, capacity))
+        (threads > 0).then(|| self.reads.request(handle, share, expected, capacity))
     }
 
     /// Queues for a share of the write window.
-    pub(crate) fn request_write(&self, link: &Arc<ConnHandle>, share: Cost) -> Ticket {
+    pub(crate) fn request_write(&self, handle: &Arc<ConnHandle>, share: Cost) -> Ticket {
         self.write_tickets.fetch_add(1, Relaxed);
-        self.writes.request(link, share, share, self.write_window())
+        self.writes
+            .request(handle, share, share, self.write_window())
     }
 
     /// How often a share of the window has been requested.

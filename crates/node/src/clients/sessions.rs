@@ -45,7 +45,7 @@ struct SessionTable {
 /// The initial state of a session.
 #[derive(Default)]
 struct NewSessionParams {
-    link: Weak<ConnHandle>,
+    handle: Weak<ConnHandle>,
     owner: SessionOwner,
     local: bool,
 }
@@ -89,26 +89,26 @@ impl Sessions {
     pub fn create(
         &self,
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         now: ClockReading,
     ) -> Arc<Session> {
-        self.create_for(timeout_ms, link, false, now)
+        self.create_for(timeout_ms, handle, false, now)
     }
 
     /// Creates a local session for a connection.
     pub(crate) fn create_local(
         &self,
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         now: ClockReading,
     ) -> Arc<Session> {
-        self.create_for(timeout_ms, link, true, now)
+        self.create_for(timeout_ms, handle, true, now)
     }
 
     fn create_for(
         &self,
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         local: bool,
         now: ClockReading,
     ) -> Arc<Session> {
@@ -122,7 +122,7 @@ impl Sessions {
             }
         };
         let session = NewSessionParams {
-            link: Arc::downgrade(link),
+            handle: Arc::downgrade(handle),
             owner: SessionOwner::Here,
             local,
         };
@@ -248,7 +248,7 @@ impl Sessions {
             self.extend(&session, timeout_ms, now);
             state.owner = SessionOwner::Learner(learner);
             state.last_client = None;
-            std::mem::take(&mut state.link)
+            std::mem::take(&mut state.handle)
         };
         self.fresh.lock().push(session);
         if let Some(before) = before.upgrade() {
@@ -281,7 +281,11 @@ impl Sessions {
         new: NewSessionParams,
         now: ClockReading,
     ) -> Arc<Session> {
-        let NewSessionParams { link, owner, local } = new;
+        let NewSessionParams {
+            handle,
+            owner,
+            local,
+        } = new;
         let is_here = owner == SessionOwner::Here;
         if local {
             self.locals.fetch_add(1, Ordering::Relaxed);
@@ -296,7 +300,7 @@ impl Sessions {
             closing: AtomicBool::new(false),
             state: Mutex::new(SessionAttachment {
                 owner,
-                link,
+                handle,
                 last_client: None,
             }),
             local: AtomicBool::new(local),
@@ -327,14 +331,14 @@ impl Sessions {
         id: i64,
         password_given: &[u8],
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         now: ClockReading,
         woken: &mut Vec<Arc<ConnHandle>>,
     ) -> Result<Arc<Session>, SessionRejected> {
         if !self.passwords.verify(id, password_given) {
             return Err(SessionRejected);
         }
-        self.attach_known(id, timeout_ms, link, now, woken)
+        self.attach_known(id, timeout_ms, handle, now, woken)
     }
 
     /// Like [`Sessions::attach`], when the password is already verified.
@@ -342,12 +346,12 @@ impl Sessions {
         &self,
         id: i64,
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         now: ClockReading,
         woken: &mut Vec<Arc<ConnHandle>>,
     ) -> Result<Arc<Session>, SessionRejected> {
         let session = self.get(id).ok_or(SessionRejected)?;
-        self.move_to(&session, timeout_ms, link, now, woken)?;
+        self.move_to(&session, timeout_ms, handle, now, woken)?;
         Ok(session)
     }
 
@@ -356,7 +360,7 @@ impl Sessions {
         &self,
         id: i64,
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         now: ClockReading,
         woken: &mut Vec<Arc<ConnHandle>>,
     ) -> Result<Arc<Session>, SessionRejected> {
@@ -364,7 +368,7 @@ impl Sessions {
             let mut table = self.table.write();
             self.insert(&mut table, id, timeout_ms, NewSessionParams::default(), now)
         });
-        self.move_to(&session, timeout_ms, link, now, woken)?;
+        self.move_to(&session, timeout_ms, handle, now, woken)?;
         Ok(session)
     }
 
@@ -372,7 +376,7 @@ impl Sessions {
         &self,
         session: &Arc<Session>,
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         now: ClockReading,
         woken: &mut Vec<Arc<ConnHandle>>,
     ) -> Result<(), SessionRejected> {
@@ -387,11 +391,11 @@ impl Sessions {
             self.touch(session, timeout_ms, now);
             session.timeout_ms.store(timeout_ms, Ordering::Relaxed);
             state.last_client = None;
-            std::mem::replace(&mut state.link, Arc::downgrade(link))
+            std::mem::replace(&mut state.handle, Arc::downgrade(handle))
         };
         // With a shorter timeout, the session may expire before its current bucket is due.
         self.fresh.lock().push(session.clone());
-        if let Some(before) = before.upgrade().filter(|before| before.id != link.id) {
+        if let Some(before) = before.upgrade().filter(|before| before.id != handle.id) {
             // Fence before closing: writes that the old connection has already submitted must not
             // execute after those of the new one.
             before.fence();
@@ -599,7 +603,7 @@ mod tests {
         fn wake(&self) {}
     }
 
-    fn link(id: u64) -> Arc<ConnHandle> {
+    fn handle(id: u64) -> Arc<ConnHandle> {
         Arc::new(ConnHandle::new(
             id,
             ([127, 0, 0, 1], 1000).into(),
@@ -612,10 +616,10 @@ mod tests {
         sessions: &Sessions,
         id: i64,
         timeout_ms: i32,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         now: ClockReading,
     ) -> Result<Arc<Session>, SessionRejected> {
-        sessions.attach(id, &password(id), timeout_ms, link, now, &mut Vec::new())
+        sessions.attach(id, &password(id), timeout_ms, handle, now, &mut Vec::new())
     }
 
     fn at(mono_ms: i64) -> ClockReading {
@@ -635,8 +639,8 @@ mod tests {
     fn ids_carry_the_server_in_their_highest_byte() {
         let sessions = Sessions::new(5, 1000, at(0));
         let (a, b) = (
-            sessions.create(1, &link(1), at(0)),
-            sessions.create(1, &link(2), at(0)),
+            sessions.create(1, &handle(1), at(0)),
+            sessions.create(1, &handle(2), at(0)),
         );
         assert_eq!((a.id >> 56, b.id), (5, a.id + 1));
     }
@@ -647,7 +651,7 @@ mod tests {
             let mut tree = zooid_tree::Tree::new(zooid_tree::TreeOptions::default());
             tree.set_last_processed_zxid(last_zxid);
             let shared = crate::ServerState::new(Default::default(), tree, at(0));
-            shared.sessions.create(1, &link(1), at(0)).id
+            shared.sessions.create(1, &handle(1), at(0)).id
         };
         // The first run made three sessions, with a transaction each.
         assert!(first_id(3) > first_id(0) + 2);
@@ -658,14 +662,14 @@ mod tests {
     fn a_session_expires_within_a_tick_after_its_timeout() {
         let sessions = Sessions::new(1, 1000, at(0));
         let mut expiry = SessionExpiryQueue::default();
-        let session = sessions.create(4000, &link(1), at(500));
+        let session = sessions.create(4000, &handle(1), at(500));
         assert!(expiry.due(&sessions, at(4999)).is_empty());
         sessions.touch(&session, 4000, at(4999));
         assert!(expiry.due(&sessions, at(8999)).is_empty());
         let due = expiry.due(&sessions, at(9000));
         assert_eq!(due.len(), 1);
         assert!(session.is_closing());
-        let again = attach(&sessions, session.id, 4000, &link(2), at(9000));
+        let again = attach(&sessions, session.id, 4000, &handle(2), at(9000));
         assert!(again.is_err());
     }
 
@@ -673,7 +677,7 @@ mod tests {
     fn a_session_does_not_expire_while_its_write_waits() {
         let sessions = Sessions::new(1, 1000, at(0));
         let mut expiry = SessionExpiryQueue::default();
-        let session = sessions.create(4000, &link(1), at(500));
+        let session = sessions.create(4000, &handle(1), at(500));
         session.begin_write();
         assert!(expiry.due(&sessions, at(9000)).is_empty());
         session.end_write();
@@ -685,9 +689,9 @@ mod tests {
     fn a_shorter_timeout_takes_effect_when_attaching() {
         let sessions = Sessions::new(1, 100, at(0));
         let mut expiry = SessionExpiryQueue::default();
-        let session = sessions.create(60_000, &link(1), at(0));
+        let session = sessions.create(60_000, &handle(1), at(0));
         expiry.due(&sessions, at(0));
-        assert!(attach(&sessions, session.id, 400, &link(2), at(0)).is_ok());
+        assert!(attach(&sessions, session.id, 400, &handle(2), at(0)).is_ok());
         assert_eq!(expiry.due(&sessions, at(600)).len(), 1);
     }
 
@@ -697,14 +701,14 @@ mod tests {
         sessions.begin_term([(7, 60_000)].into_iter(), true, at(0));
         sessions.restore(8, 60_000, at(0));
         assert!(sessions.take_active().is_empty());
-        let attached = sessions.attach_valid(8, 400, &link(1), at(100), &mut vec![]);
+        let attached = sessions.attach_valid(8, 400, &handle(1), at(100), &mut vec![]);
         assert!(attached.is_ok());
         let reported = || {
             let active = sessions.take_active().into_iter();
             Vec::from_iter(active.map(|session| (session.id, session.timeout_ms())))
         };
         assert_eq!(reported(), [(8, 400)]);
-        let own = sessions.create(4000, &link(2), at(100));
+        let own = sessions.create(4000, &handle(2), at(100));
         assert_eq!(reported(), [(own.id, 4000)]);
     }
 
@@ -712,11 +716,11 @@ mod tests {
     fn frequent_reconnects_do_not_leak_bucket_entries() {
         let sessions = Sessions::new(1, 100, at(0));
         let mut expiry = SessionExpiryQueue::default();
-        let session = sessions.create(5000, &link(1), at(0));
+        let session = sessions.create(5000, &handle(1), at(0));
         for round in 0..1000 {
             let timeout_ms = if round % 2 == 0 { 5000 } else { 4000 };
             let now = at(round * 50);
-            assert!(attach(&sessions, session.id, timeout_ms, &link(2), now).is_ok());
+            assert!(attach(&sessions, session.id, timeout_ms, &handle(2), now).is_ok());
             assert!(expiry.due(&sessions, now).is_empty());
             let entries: usize = expiry.buckets.values().map(Vec::len).sum();
             assert!(entries <= 3, "{entries} in round {round}");
@@ -728,13 +732,13 @@ mod tests {
     #[test]
     fn a_wrong_password_changes_nothing() {
         let sessions = Sessions::new(1, 100, at(0));
-        let rightful = link(1);
+        let rightful = handle(1);
         let session = sessions.create(400, &rightful, at(0));
         let mut woken = Vec::new();
         let (id, now) = (session.id, at(0));
-        let refused = sessions.attach(id, &[0; 16], 400, &link(2), now, &mut woken);
+        let refused = sessions.attach(id, &[0; 16], 400, &handle(2), now, &mut woken);
         assert!(refused.is_err() && rightful.collect().is_none() && woken.is_empty());
-        let attached = sessions.attach(id, &password(id), 400, &link(3), now, &mut woken);
+        let attached = sessions.attach(id, &password(id), 400, &handle(3), now, &mut woken);
         assert!(attached.is_ok());
         assert_eq!(rightful.collect().unwrap().close, Some(CloseMode::Now));
         assert!(woken.len() == 1 && Arc::ptr_eq(&woken[0], &rightful));

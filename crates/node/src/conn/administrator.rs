@@ -30,8 +30,8 @@ impl Conn {
             self.shared.tree.read().last_processed_zxid(),
         );
         if let Some(credential) = self.shared.authenticate(secret, self.is_local, batch.now) {
-            self.link.add_identities(vec![credential.identity()]);
-            self.ids = self.link.identities();
+            self.handle.add_identities(vec![credential.identity()]);
+            self.ids = self.handle.identities();
             self.credential = Some(Box::new(credential));
             return Ok(());
         }
@@ -72,7 +72,7 @@ impl Conn {
                 found.is_none().then(invalid_credential)
             }
             None => self.has_become_blocked(batch.now).then(|| {
-                self.link.set_close_cause(BLOCKED);
+                self.handle.set_close_cause(BLOCKED);
                 CloseReason::Now
             }),
         };
@@ -121,5 +121,5 @@ fn is_stray_delete(body: &[u8], batch: &mut ReceiveContext<'_>) -> bool {
 
 fn invalid_credential() -> CloseReason {
     let why = "the administrator credential is unknown, revoked or expired".to_owned();
-    CloseReason::Unproved { why }
+    CloseReason::Unauthenticated { why }
 }

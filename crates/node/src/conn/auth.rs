@@ -31,7 +31,7 @@ impl Conn {
             schemes.join(", "),
             enforced.join(", ")
         );
-        CloseReason::Unproved { why }
+        CloseReason::Unauthenticated { why }
     }
 
     /// The new identity counts from the next frame on. The reply may overtake those of earlier
@@ -54,7 +54,7 @@ impl Conn {
         if matches!(scheme, Some(Scheme::Digest))
             && credentials.is_some_and(|it| !it.contains(&b':'))
         {
-            self.link.has_unnamed_login.store(true, Ordering::Relaxed);
+            self.handle.has_unnamed_login.store(true, Ordering::Relaxed);
         }
         let ids = match scheme {
             Some(Scheme::Ensemble) => {
@@ -82,10 +82,10 @@ impl Conn {
                     text,
                     self.shared.clone(),
                 )));
-                return FrameResult::End(DriverAction::Prove);
+                return FrameResult::End(DriverAction::Authenticate);
             }
             Some(Scheme::Digest | Scheme::Ip | Scheme::Sasl) => {
-                auth::authenticate(&settings, &packet, self.link.peer.ip())
+                auth::authenticate(&settings, &packet, self.handle.peer.ip())
             }
             None => None,
         };
@@ -107,7 +107,7 @@ impl Conn {
             }
             Err(why) => {
                 reply::header(batch.out, xid, 0, ErrorCode::AuthFailed);
-                FrameResult::close(CloseReason::Unproved { why })
+                FrameResult::close(CloseReason::Unauthenticated { why })
             }
         }
     }
@@ -116,19 +116,19 @@ impl Conn {
         let is_revocable = ids
             .iter()
             .any(|id| matches!(id.scheme(), "sasl" | auth::SUPER));
-        if !self.link.add_identities(ids) {
-            let limit = self.link.account().limits().identities.get();
+        if !self.handle.add_identities(ids) {
+            let limit = self.handle.account().limits().identities.get();
             return Err(format!(
                 "a connection can have at most {limit} identities (maxIdentities), of 4 KiB on average: \
                  the client should open another session for other users"
             ));
         }
-        self.ids = self.link.identities();
-        (self.shared.session_events).push(SessionEvent::Connected(self.link.id));
+        self.ids = self.handle.identities();
+        (self.shared.session_events).push(SessionEvent::Connected(self.handle.id));
         // A change during the login has not found these identities on the connection. The client logs in again.
         if is_revocable && self.login_version != Some(self.shared.live_config.access_version()) {
-            self.link.fence();
-            self.link.disconnect_for(ACCESS_CHANGED);
+            self.handle.fence();
+            self.handle.disconnect_for(ACCESS_CHANGED);
         }
         if !matches!(self.exchange, SaslExchangeState::Running(_)) {
             self.login_version = None;
@@ -178,12 +178,12 @@ impl Conn {
             self.exchange = SaslExchangeState::NotConfigured { asked };
             if asked > MAX_SASL_ATTEMPTS {
                 self.answer_sasl(xid, ErrorCode::AuthFailed, None, batch);
-                return FrameResult::close(CloseReason::Unproved {
+                return FrameResult::close(CloseReason::Unauthenticated {
                     why: why.to_owned(),
                 });
             }
             if asked == 1 {
-                tracing::warn!(peer = %self.link.peer, "{why}");
+                tracing::warn!(peer = %self.handle.peer, "{why}");
             }
             return self.answer_sasl(xid, ErrorCode::Ok, None, batch);
         }
@@ -197,7 +197,7 @@ impl Conn {
         let shared = self.shared.clone();
         let proof = AuthRequest::token(xid, token.into_owned(), exchange, shared);
         self.auth_request = Some(Box::new(proof));
-        FrameResult::End(DriverAction::Prove)
+        FrameResult::End(DriverAction::Authenticate)
     }
 
     fn answer_sasl(
@@ -236,7 +236,7 @@ impl Conn {
             AuthOutcome::Token(answer, exchange) => (answer, exchange),
         };
         if judged.password_id != 0 {
-            (self.link.password_id).store(judged.password_id, Ordering::Relaxed);
+            (self.handle.password_id).store(judged.password_id, Ordering::Relaxed);
         }
         let failed = exchange.failed();
         self.exchange = exchange;
@@ -256,7 +256,7 @@ impl Conn {
         let is_required = settings.enforced_schemes.iter().any(|own| own == "sasl");
         if settings.auth.keeps_sasl_failed && !is_required && failed <= MAX_SASL_ATTEMPTS {
             if failed <= 1 {
-                let peer = self.link.peer;
+                let peer = self.handle.peer;
                 tracing::warn!(%peer, why, "SASL failed; the client continues unauthenticated (allowSaslFailedClients)");
             }
             return self.answer_sasl(xid, ErrorCode::Ok, None, batch);
@@ -266,7 +266,7 @@ impl Conn {
             false => ErrorCode::AuthFailed,
         };
         self.answer_sasl(xid, code, None, batch);
-        FrameResult::close(CloseReason::Unproved { why })
+        FrameResult::close(CloseReason::Unauthenticated { why })
     }
 }
 

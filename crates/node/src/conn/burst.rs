@@ -33,7 +33,7 @@ impl Conn {
             .is_some();
         if mailbox.close.is_none() {
             self.burst = Some(Box::new(Burst {
-                _charge: MemoryCharge::new(&self.shared.waiting_room, frames.len()),
+                _charge: MemoryCharge::new(&self.shared.output_budget, frames.len()),
                 frames,
                 event_bytes,
                 shared: take(&mut mailbox.shared).into(),
@@ -51,9 +51,9 @@ impl Conn {
         batch: &mut ReceiveContext<'_>,
     ) -> Option<DriverAction> {
         let mut burst = self.burst.take()?;
-        if self.link.ends_now() {
+        if self.handle.ends_now() {
             // The newer frames in the mailbox must not follow a gap.
-            return Some(DriverAction::Close(match self.link.exceeded_limit() {
+            return Some(DriverAction::Close(match self.handle.exceeded_limit() {
                 Some(_) => CloseReason::Overflow,
                 None => CloseReason::Now,
             }));
@@ -74,7 +74,7 @@ impl Conn {
         batch.out.extend_from_slice(&burst.frames[start.0..end.0]);
         self.event_bytes += end.1 - start.1;
         let Some(QueuedEvents { cursor, .. }) = burst.shared.front_mut() else {
-            self.link.end_burst();
+            self.handle.end_burst();
             return burst
                 .closes
                 .then_some(DriverAction::Close(CloseReason::Flush));
@@ -87,8 +87,8 @@ impl Conn {
             .events
             .watch_bytes
             .fetch_add(bytes as u64, Ordering::Relaxed);
-        stats.sent(self.link.id, events);
-        bump(&self.link.counters.sent, events);
+        stats.sent(self.handle.id, events);
+        bump(&self.handle.counters.sent, events);
         if cursor.is_finished() {
             burst.shared.pop_front();
         }

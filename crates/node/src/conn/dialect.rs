@@ -45,7 +45,7 @@ impl Conn {
                 true => Dialect::Keeper,
                 false => Dialect::ZooKeeper,
             };
-            self.link
+            self.handle
                 .is_keeper_client
                 .store(self.dialect == Dialect::Keeper, Ordering::Relaxed);
             return (standard, None);
@@ -89,14 +89,14 @@ impl Conn {
         }
         if self.shared.may_log_rejection(batch.now) {
             tracing::warn!(
-                peer = %self.link.peer,
+                peer = %self.handle.peer,
                 length,
                 limit = self.shared.settings().max_frame_bytes,
                 "request rejected: its length exceeds jute.maxbuffer"
             );
         }
         self.touch(batch.now);
-        let zxid = self.link.counters.last_zxid.load(Ordering::Relaxed);
+        let zxid = self.handle.counters.last_zxid.load(Ordering::Relaxed);
         reply::header(batch.out, header.xid, zxid.max(0), ErrorCode::BadArguments);
         self.sent();
         FrameResult::Done
@@ -144,7 +144,7 @@ impl Conn {
             }
             if self.shared.may_log_rejection(now) {
                 tracing::warn!(
-                    peer = %self.link.peer,
+                    peer = %self.handle.peer,
                     limit,
                     "read rejected: the reply is too large (waitingBytes.all, multiRead.maxResponseBytes)"
                 );

@@ -11,7 +11,7 @@ const MAX_REASON_CHARS: usize = 300;
 impl Conn {
     /// Closes the connection without a reply.
     pub(super) fn close_now(&self, cause: CloseCause) -> FrameResult {
-        self.link.set_close_cause(cause);
+        self.handle.set_close_cause(cause);
         FrameResult::close(CloseReason::Now)
     }
 
@@ -22,12 +22,12 @@ impl Conn {
             State::Handshake | State::Opening | State::Leaving(None) => None,
         };
         let id = session.map_or(self.resumed_session, |it| it.id);
-        let Some(connection) = ConnectionSummary::with_session(&self.link, id) else {
+        let Some(connection) = ConnectionSummary::with_session(&self.handle, id) else {
             return;
         };
         // From here on the core cannot set a cause, and reports a close by the client itself.
         let observed = || closing.map_or(CloseCause::Disconnected, |it| self.cause_of(it));
-        let cause = match self.link.close_cause.get_or_init(observed) {
+        let cause = match self.handle.close_cause.get_or_init(observed) {
             // A member that shuts down first leaves its quorum.
             CloseCause::NoQuorum if self.shared.is_stopping() => CloseCause::MemberStopped,
             cause => cause.clone(),
@@ -35,7 +35,7 @@ impl Conn {
         let event = match session {
             Some(session) => {
                 if cause != CloseCause::Moved {
-                    session.remember_client(&self.link, || connection.client());
+                    session.remember_client(&self.handle, || connection.client());
                 }
                 SessionEvent::Disconnected(connection, cause, now.wall_ms)
             }
@@ -50,7 +50,7 @@ impl Conn {
             CloseReason::NotServing | CloseReason::ReadOnly => return CloseCause::NoQuorum,
             // Zooid sets a cause wherever it asks for these. A program that embeds it may not.
             CloseReason::Flush | CloseReason::Now => "no reason was recorded".to_owned(),
-            CloseReason::Unproved { why } => {
+            CloseReason::Unauthenticated { why } => {
                 format!("authentication failed: {why:.MAX_REASON_CHARS$}")
             }
             CloseReason::OtherEnsemble { name } => {
@@ -67,7 +67,7 @@ impl Conn {
                 format!("the client has seen zxid {seen:#x}, and the member only {have:#x}")
             }
             CloseReason::Overflow => {
-                let limit = self.link.exceeded_limit();
+                let limit = self.handle.exceeded_limit();
                 format!(
                     "the client is not reading, and its unsent replies and events exceed a limit ({})",
                     limit.map_or("waitingBytes.all", |it| it.key)

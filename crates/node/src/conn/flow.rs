@@ -73,7 +73,7 @@ impl ConnFlow {
 
     /// Takes a new connection, which must have a session within `handshake_timeout_ms`.
     pub fn new(conn: Conn, handshake_timeout_ms: u64, now: ClockReading) -> ConnFlow {
-        conn.link.set_caught_up(true);
+        conn.handle.set_caught_up(true);
         ConnFlow {
             conn,
             queued: None,
@@ -109,7 +109,7 @@ impl ConnFlow {
             queued.active_ms = now.mono_ms;
         }
         let has_turn = std::mem::take(&mut self.has_reply_turn);
-        let is_exhausted = conn.shared.waiting_room.load(Ordering::Relaxed) < 0;
+        let is_exhausted = conn.shared.output_budget.load(Ordering::Relaxed) < 0;
         // Only a reply that is larger than this is checked against the limit.
         conn.answered.reply_bytes = 0;
         conn.set_defer_large_replies(is_exhausted && !has_turn);
@@ -156,7 +156,7 @@ impl ConnFlow {
                 }
                 (None, _) => FlowAction::AwaitInput,
             },
-            DriverAction::Prove => {
+            DriverAction::Authenticate => {
                 let request = self.conn.auth_request.take();
                 FlowAction::Verify(request.expect("the connection has credentials to verify"))
             }
@@ -194,7 +194,7 @@ impl ConnFlow {
                 false => Some(self.handshake_deadline_ms),
             };
         };
-        let timeout_ms = self.conn.link.counters.timeout_ms.load(Ordering::Relaxed);
+        let timeout_ms = self.conn.handle.counters.timeout_ms.load(Ordering::Relaxed);
         Some(queued.since_ms + i64::from(timeout_ms / 4).max(MIN_CHECK_INTERVAL_MS))
     }
 
@@ -225,16 +225,16 @@ impl ConnFlow {
             // session expires, which a stream of events would prevent.
             if self.conn.shared.may_log_rejection(now) {
                 tracing::warn!(
-                    peer = %self.conn.link.peer,
+                    peer = %self.conn.handle.peer,
                     silent_ms,
                     "connection closed: the client sends no pings while its request waits for memory \
                      (waitingBytes.all); it can resume its session"
                 );
             }
-            self.conn.link.set_close_cause(CloseCause::server(
+            self.conn.handle.set_close_cause(CloseCause::server(
                 "the client sent no pings while its request waited for memory (waitingBytes.all)",
             ));
-            return self.conn.link.close(CloseMode::Now);
+            return self.conn.handle.close(CloseMode::Now);
         }
         (queued.since_ms, queued.unread) = (now.mono_ms, unread);
     }
@@ -242,11 +242,11 @@ impl ConnFlow {
     /// Records that the socket has not accepted all output. The driver must leave the queue for
     /// memory, where it would block the connections behind it. The next action rejoins it.
     pub fn send_blocked(&mut self) {
-        self.conn.link.set_caught_up(false);
+        self.conn.handle.set_caught_up(false);
         if self.conn.resume_ms().is_some() {
             self.conn.pacing.leave_queues();
             // No grant will wake the connection, which must queue again after the send.
-            self.conn.link.wake();
+            self.conn.handle.wake();
         }
     }
 
@@ -254,7 +254,7 @@ impl ConnFlow {
     pub fn send_progressed(&mut self, unsent: usize, now: ClockReading) {
         self.now_ms = now.mono_ms;
         match unsent {
-            0 => self.conn.link.set_caught_up(true),
+            0 => self.conn.handle.set_caught_up(true),
             // The client's pings are not read meanwhile, so its reading keeps the session alive.
             _ => self.conn.touch(now),
         }

@@ -105,7 +105,7 @@ impl Conn {
             .max(settings.min_session_timeout_ms)
             .min(settings.max_session_timeout_ms);
         self.supports_read_only = request.read_only.is_some();
-        self.link
+        self.handle
             .counters
             .timeout_ms
             .store(self.timeout_ms, Ordering::Relaxed);
@@ -144,8 +144,8 @@ impl Conn {
             return self.submit_to_core(Some(id), batch);
         }
         let sessions = &shared.sessions;
-        let (link, woken) = (&self.link, &mut batch.woken);
-        let attached = sessions.attach(id, password, timeout_ms, link, batch.now, woken);
+        let (handle, woken) = (&self.handle, &mut batch.woken);
+        let attached = sessions.attach(id, password, timeout_ms, handle, batch.now, woken);
         let step = match attached {
             Ok(session) => {
                 self.establish(session, batch.out);
@@ -168,14 +168,14 @@ impl Conn {
     ) -> FrameResult {
         self.state = State::Opening;
         let permit = self.admit(0, RequestSize::HANDSHAKE, Cost::ZERO);
-        let (link, times) = (self.link.clone(), (self.timeout_ms, batch.now.mono_ms));
-        let handshake = Submission::handshake(link, resumed, times, batch.settings, permit);
+        let (handle, times) = (self.handle.clone(), (self.timeout_ms, batch.now.mono_ms));
+        let handshake = Submission::handshake(handle, resumed, times, batch.settings, permit);
         batch.submit.push(handshake);
         FrameResult::Done
     }
 
     pub(super) fn refuse_session(&self, out: &mut Vec<u8>) {
-        self.link.set_close_cause(CloseCause::SessionEnded);
+        self.handle.set_close_cause(CloseCause::SessionEnded);
         let refusal = ConnectResponse {
             timeout_ms: 0,
             session_id: 0,
@@ -195,20 +195,20 @@ impl Conn {
             read_only: self.read_only_flag(),
         };
         reply::without_header(out, |to| response.write(to));
-        self.link
+        self.handle
             .counters
             .session
             .store(session.id, Ordering::Relaxed);
         // A change of the passwords disconnects only the clients that already have a session.
         if has_secret_password(id) && password() != response.password {
-            self.link.disconnect_for(PASSWORD_CHANGED);
+            self.handle.disconnect_for(PASSWORD_CHANGED);
         }
         self.state = State::Open(session);
-        (self.shared.session_events).push(SessionEvent::Connected(self.link.id));
+        (self.shared.session_events).push(SessionEvent::Connected(self.handle.id));
         // A member that closes disconnects only the clients that already have a session.
         if self.shared.policy.is_closed() && !crate::access::auth::is_administrator(&self.ids) {
-            self.link.fence();
-            self.link.disconnect_for(ADMINISTRATORS_ONLY);
+            self.handle.fence();
+            self.handle.disconnect_for(ADMINISTRATORS_ONLY);
         }
     }
 

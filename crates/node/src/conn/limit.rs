@@ -93,7 +93,7 @@ impl Conn {
             .eq(self.limits.rules.iter().map(Arc::as_ptr))
         {
             let rates = rules.iter().filter_map(|one| one.rate.clone());
-            self.link.meter.set_rate_limits(rates.collect());
+            self.handle.meter.set_rate_limits(rates.collect());
             self.limits.rules = rules;
         }
     }
@@ -134,7 +134,7 @@ impl Conn {
         let block = rules.iter().find(|one| one.rule.action == Action::Block)?;
         if self.shared.may_log_rejection(now) {
             tracing::warn!(
-                peer = %self.link.peer,
+                peer = %self.handle.peer,
                 subject = %block.rule.subject,
                 "connection closed: a rule blocks this client (zooid limit list)"
             );

@@ -63,7 +63,7 @@ const MAX_SMALL_REPLY_BYTES: usize = 4 * 1024;
 /// A request submitted to the core: a write, or a read that is queued between two writes.
 pub struct WriteRequest {
     /// The connection that receives the reply.
-    pub link: Arc<ConnHandle>,
+    pub handle: Arc<ConnHandle>,
     /// The requesting session.
     pub session: Arc<Session>,
     /// The requested operation.
@@ -113,7 +113,7 @@ pub enum DriverAction {
     Wait,
     /// Call [`Conn::take_auth_request`], verify the credentials on a thread that may block, pass the
     /// result to [`Conn::set_auth_result`], and then call again.
-    Prove,
+    Authenticate,
     /// Answer a four-letter word, then close.
     Word([u8; 4]),
     /// Close the connection.
@@ -128,7 +128,7 @@ pub enum CloseReason {
     /// An immediate close, caused by the core or by a bad request. Nothing more is sent.
     Now,
     /// Authentication failed, or is required and was not attempted. The error reply is sent first.
-    Unproved {
+    Unauthenticated {
         /// The reason, as one line of text.
         why: String,
     },
@@ -180,7 +180,7 @@ pub struct Conn {
     /// Refreshed at the start of each batch.
     settings: CachedSettings,
     admission: Arc<Admission>,
-    link: Arc<ConnHandle>,
+    handle: Arc<ConnHandle>,
     state: State,
     dialect: Dialect,
     /// Whether the client sent the readOnly byte, and so expects one.
@@ -302,17 +302,17 @@ impl FrameResult {
 
 impl Conn {
     /// Creates the state for a newly accepted connection. The caller has already registered `link`.
-    pub fn new(shared: Arc<ServerState>, link: Arc<ConnHandle>) -> Conn {
-        let ids = link.identities();
+    pub fn new(shared: Arc<ServerState>, handle: Arc<ConnHandle>) -> Conn {
+        let ids = handle.identities();
         Conn {
             run: TrafficAccumulator::default(),
-            sampler: shared.stats.sampler(link.id),
+            sampler: shared.stats.sampler(handle.id),
             pacing: Pacing::default(),
             ranked: sampled::RankedTotals::default(),
             admission: Admission::new(shared.clone()),
             settings: CachedSettings::load(&shared.live_config),
             shared,
-            link,
+            handle,
             state: State::Handshake,
             dialect: Dialect::Undecided,
             supports_read_only: false,
@@ -348,8 +348,8 @@ impl Conn {
     }
 
     /// The part of the connection that is shared with the core.
-    pub fn link(&self) -> &Arc<ConnHandle> {
-        &self.link
+    pub fn handle(&self) -> &Arc<ConnHandle> {
+        &self.handle
     }
 
     /// Extends the session's expiry by its full timeout, because the client has shown activity.
@@ -385,7 +385,7 @@ impl Conn {
 
     /// The number of writes that the core has answered, even if the client has not read the replies.
     pub fn answered_writes(&self) -> u64 {
-        self.answers + self.link.answers()
+        self.answers + self.handle.answers()
     }
 
     /// Whether a handshake was answered.
@@ -393,7 +393,7 @@ impl Conn {
         matches!(self.state, State::Open(_) | State::Leaving(_))
     }
 
-    /// Takes the credentials that [`DriverAction::Prove`] announced.
+    /// Takes the credentials that [`DriverAction::Authenticate`] announced.
     pub fn take_auth_request(&mut self) -> Option<AuthRequest> {
         self.auth_request.take().map(|proof| *proof)
     }
@@ -499,13 +499,15 @@ impl Conn {
         self.linearized_bytes = self.linearized_bytes.saturating_sub(consumed);
         self.pings_answered_bytes = self.pings_answered_bytes.saturating_sub(consumed);
         if frames > 0 {
-            self.link.count_received(frames, now);
-            shared.stats.received(self.link.id, frames, consumed as u64);
+            self.handle.count_received(frames, now);
+            shared
+                .stats
+                .received(self.handle.id, frames, consumed as u64);
         }
         if self.reads > 0 {
             shared
                 .stats
-                .reads(self.link.id, std::mem::take(&mut self.reads));
+                .reads(self.handle.id, std::mem::take(&mut self.reads));
         }
         ReceiveResult {
             consumed,
@@ -522,14 +524,14 @@ impl Conn {
 
     /// Does a bounded part of [`Conn::closed`], and returns whether more remains.
     pub fn close_slice(&self) -> bool {
-        self.shared.links.write().remove(&self.link.id);
-        self.shared.remove_watch_slice(self.link.id)
+        self.shared.handles.write().remove(&self.handle.id);
+        self.shared.remove_watch_slice(self.handle.id)
     }
 
     /// Collects the mailbox. It is usually empty, which is checked without a lock.
     #[inline]
     fn collect(&mut self, batch: &mut ReceiveContext<'_>) -> Option<DriverAction> {
-        if self.link.has_pending_output() && !self.withholds_mailbox(batch) {
+        if self.handle.has_pending_output() && !self.withholds_mailbox(batch) {
             self.empty_mailbox(batch)
         } else {
             None
@@ -537,7 +539,7 @@ impl Conn {
     }
 
     fn empty_mailbox(&mut self, batch: &mut ReceiveContext<'_>) -> Option<DriverAction> {
-        let mut mailbox = self.link.collect()?;
+        let mut mailbox = self.handle.collect()?;
         if let Some(close) = self.check_access(batch) {
             return Some(close);
         }
@@ -561,7 +563,7 @@ impl Conn {
         let (mut answers, mut barriers, mut reads, mut bytes) = (0, 0, 0, 0);
         // Replies in one batch mostly have the same latency, so equal values are recorded together.
         let (mut latency_ms, mut alike) = (0, 0);
-        let (link, stats) = (&self.link, &self.shared.stats);
+        let (handle, stats) = (&self.handle, &self.shared.stats);
         for part in mailbox.answered.parts() {
             for answered in part {
                 answers += 1;
@@ -571,26 +573,26 @@ impl Conn {
                     continue;
                 }
                 if answered.op == NO_OPERATION {
-                    bump(&link.counters.sent, 1);
+                    bump(&handle.counters.sent, 1);
                     continue;
                 }
-                link.counters.answered(answered, now.mono_ms);
+                handle.counters.answered(answered, now.mono_ms);
                 if is_queueable(answered.op) {
                     reads += 1;
                     continue;
                 }
                 let took_ms = (now.mono_ms - answered.received_ms).max(0);
                 if took_ms != latency_ms {
-                    stats.record_update_latency(link.id, latency_ms, alike);
+                    stats.record_update_latency(handle.id, latency_ms, alike);
                     (latency_ms, alike) = (took_ms, 0);
                 }
                 alike += 1;
                 if answered.is_measured {
-                    link.trace.end(&stats.stages);
+                    handle.trace.end(&stats.stages);
                 }
             }
         }
-        stats.record_update_latency(link.id, latency_ms, alike);
+        stats.record_update_latency(handle.id, latency_ms, alike);
         self.count_answered(answers, bytes);
         if let [[first], _] = mailbox.answered.parts() {
             self.record_replies(first, answers, now);
@@ -599,13 +601,13 @@ impl Conn {
         // The statistics of reads include their replies.
         self.reads += reads;
         let sent = answers as u64 - barriers - reads + mailbox.events;
-        bump(&self.link.counters.sent, mailbox.events);
+        bump(&self.handle.counters.sent, mailbox.events);
         self.event_bytes += mailbox.event_bytes;
-        self.link
+        self.handle
             .counters
             .outstanding
             .store(self.unanswered as u64, Ordering::Relaxed);
-        self.shared.stats.sent(self.link.id, sent);
+        self.shared.stats.sent(self.handle.id, sent);
         if self.burst.is_some() {
             return Some(DriverAction::Again);
         }
@@ -628,7 +630,7 @@ impl Conn {
         }
         self.unanswered += 1;
         self.in_flight_bytes += u64::from(bytes);
-        self.link.account().add(bytes.into());
+        self.handle.account().add(bytes.into());
         permit
     }
 
@@ -636,13 +638,13 @@ impl Conn {
         self.unanswered -= answers;
         self.answers += answers as u64;
         self.in_flight_bytes -= bytes;
-        self.link.account().add(-(bytes as i64));
+        self.handle.account().add(-(bytes as i64));
     }
 
     /// Counts a packet that is not the answer to a request of a session.
     fn sent(&self) {
-        bump(&self.link.counters.sent, 1);
-        self.shared.stats.sent(self.link.id, 1);
+        bump(&self.handle.counters.sent, 1);
+        self.shared.stats.sent(self.handle.id, 1);
     }
 }
 
@@ -655,7 +657,7 @@ impl Drop for Conn {
         // Replies that arrive from now on are never collected, so release their bytes here.
         self.count_answered(self.unanswered, self.in_flight_bytes);
         let operations = &self.shared.stats.operations;
-        self.run.end(operations, self.link.id);
+        self.run.end(operations, self.handle.id);
         self.closed();
     }
 }

@@ -109,7 +109,7 @@ impl Conn {
     #[inline]
     pub(super) fn charge(&mut self, cost: Cost, batch: &mut ReceiveContext<'_>) {
         batch.cost += cost;
-        self.link.meter.charge_request(cost);
+        self.handle.meter.charge_request(cost);
         if !self.pacing.rate_limits.is_empty() {
             self.charge_rate_limits(cost, batch.now);
         }
@@ -125,7 +125,7 @@ impl Conn {
     /// waits before it takes memory.
     #[inline]
     pub(super) fn is_throttled(&mut self, batch: &mut ReceiveContext<'_>) -> bool {
-        if let Some(limits) = self.link.meter.new_rate_limits() {
+        if let Some(limits) = self.handle.meter.new_rate_limits() {
             self.pacing.rate_limits = limits;
             // A new connection queues behind the others, so reconnecting gains nothing.
             self.charge_rate_limits(Cost::ZERO, batch.now);
@@ -206,13 +206,13 @@ impl Conn {
                 return true;
             }
         } else {
-            let Some(ticket) = batch.shared.scheduler.request_read(&self.link, expected) else {
+            let Some(ticket) = batch.shared.scheduler.request_read(&self.handle, expected) else {
                 return true;
             };
             // Even a free permit is held across a return to the driver. With one thread, it would
             // otherwise be free for every connection that is ready to run.
             if self.pacing.read_ticket.insert(ticket).is_granted() {
-                self.link.wake();
+                self.handle.wake();
             }
         }
         self.pacing.write_ticket = None;
@@ -275,7 +275,7 @@ impl Conn {
             // The rest of the input probably consists of similar writes.
             let similar = (batch.input.len() - batch.consumed) / body_bytes.max(1);
             let wanted = share.times(similar).min(WRITE_QUANTUM).max(share);
-            batch.shared.scheduler.request_write(&self.link, wanted)
+            batch.shared.scheduler.request_write(&self.handle, wanted)
         });
         let is_granted = ticket.is_granted();
         if is_granted {
@@ -307,7 +307,7 @@ impl Conn {
             (self.shared.scheduler).record_commit(first.received_ms, now.mono_ms, found_idle);
         }
         let pacing = &mut self.pacing;
-        let mut fan_out = self.link.meter.fan_out();
+        let mut fan_out = self.handle.meter.fan_out();
         fan_out -= pacing.fan_out_seen;
         pacing.fan_out_seen += fan_out;
         pacing.fan_out_per_write = pacing.fan_out_per_write.divided_by(2);
@@ -339,7 +339,7 @@ impl Conn {
     #[inline]
     fn end_delay(&mut self, now: ClockReading) -> Option<()> {
         let since_ms = self.pacing.delay_recorded_ms.take()?;
-        self.link.meter.record_delay(now.mono_ms - since_ms);
+        self.handle.meter.record_delay(now.mono_ms - since_ms);
         Some(())
     }
 

@@ -35,7 +35,7 @@ impl Conn {
                 Some(OpCode::CloseSession) => break,
                 Some(OpCode::Ping) if !has_lease => return false,
                 Some(OpCode::Ping) => {
-                    let zxid = self.link.counters.last_zxid.load(Ordering::Relaxed);
+                    let zxid = self.handle.counters.last_zxid.load(Ordering::Relaxed);
                     reply::header(out, xid::PING, zxid.max(0), ErrorCode::Ok);
                     self.sent();
                 }

@@ -72,7 +72,7 @@ impl Conn {
     /// Another session can enlarge a node after a read of it was queued. The mailbox must hold the
     /// replies even if every node has reached the maximum size.
     fn max_queued_reads(&self) -> usize {
-        let limits = self.link.account().limits();
+        let limits = self.handle.account().limits();
         let bytes = limits.session_bytes.get().min(limits.address_bytes.get());
         let spare_bytes = bytes.saturating_sub(GUARANTEED_UNSENT_BYTES as u64);
         let node_bytes = u64::from(self.settings.max_frame_bytes.max(1).unsigned_abs());

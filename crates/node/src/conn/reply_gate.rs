@@ -41,16 +41,16 @@ impl Conn {
                 // A client whose request waits is not idle: the C client then sends no ping.
                 let is_waiting = self.is_suspended || self.resume_ms().is_some();
                 return (is_waiting || session.lease.may_have_expired(batch.now.mono_ms))
-                    && self.link.peek(|mailbox| mailbox.close.is_none());
+                    && self.handle.peek(|mailbox| mailbox.close.is_none());
             }
             // A client trusts its session until closeSession is answered.
             State::Open(session) | State::Leaving(Some(session)) => Some(session.clone()),
-            State::Opening => (self.link.peek(|mailbox| mailbox.established.clone()))
+            State::Opening => (self.handle.peek(|mailbox| mailbox.established.clone()))
                 .filter(|session| !self.is_leased(session, batch.now)),
             State::Handshake | State::Leaving(None) => None,
         };
         // The close that follows the last frames ends the client's trust.
-        let session = session.filter(|_| self.link.peek(|mailbox| mailbox.close.is_none()));
+        let session = session.filter(|_| self.handle.peek(|mailbox| mailbox.close.is_none()));
         session
             .inspect(|session| self.request_lease(session, batch))
             .is_some()
@@ -70,7 +70,7 @@ impl Conn {
             && session.lease.request()
         {
             submit.push(Submission::lease_renewal(
-                self.link.clone(),
+                self.handle.clone(),
                 session.clone(),
             ));
         }
@@ -79,7 +79,7 @@ impl Conn {
     #[cold]
     pub(super) fn request_lease(&self, session: &Arc<Session>, batch: &mut ReceiveContext<'_>) {
         if session.lease.request() {
-            let renewal = Submission::lease_renewal(self.link.clone(), session.clone());
+            let renewal = Submission::lease_renewal(self.handle.clone(), session.clone());
             batch.submit.push(renewal);
         }
     }
@@ -93,7 +93,7 @@ impl Conn {
         batch: &mut ReceiveContext<'_>,
     ) {
         // A client of a read-only server has asked for reads without a quorum.
-        let is_member = !matches!(service, ServingMode::Alone | ServingMode::ReadOnly);
+        let is_member = !matches!(service, ServingMode::Standalone | ServingMode::ReadOnly);
         if let State::Open(session) = &self.state
             && is_member
             && batch.consumed >= self.linearized_bytes

@@ -115,7 +115,10 @@ impl Conn {
         let limit = batch.settings.outstanding_limit;
         let weight = if op == OpCode::Multi { MULTI_WEIGHT } else { 1 };
         let too_many = shared.outstanding.load(Ordering::Relaxed) > limit
-            || self.link.account().must_wait(self.in_flight_bytes * weight);
+            || self
+                .handle
+                .account()
+                .must_wait(self.in_flight_bytes * weight);
         // The configured limits apply only to a connection with a write in flight, whose reply will
         // wake it. Every connection can therefore make progress.
         if too_many && self.unanswered > 0 {
@@ -138,7 +141,7 @@ impl Conn {
         let operations = &shared.stats.operations;
         (self.run).add(
             operations,
-            self.link.id,
+            self.handle.id,
             op,
             REQUEST_HEADER_BYTES + body.len(),
             0,
@@ -151,11 +154,11 @@ impl Conn {
             self.queued_reads += 1;
             received_ms = self.waits_since_ms.take().unwrap_or(received_ms);
         } else if let Some(weight) = self.sampler.next(batch.now.mono_ms) {
-            self.run.end(operations, self.link.id);
+            self.run.end(operations, self.handle.id);
             is_measured = self.sampled_write(shared, (op, body), weight, batch.now);
         }
         let request = Box::new(WriteRequest {
-            link: self.link.clone(),
+            handle: self.handle.clone(),
             session: session.clone(),
             op,
             xid,
@@ -167,7 +170,7 @@ impl Conn {
         let size = RequestSize::of_request(batch.settings, body);
         let permit = self.admit(WriteRequest::counted(body), size, window_share);
         batch.submit.push(Submission::new(kind, request, permit));
-        self.link
+        self.handle
             .counters
             .outstanding
             .store(self.unanswered as u64, Ordering::Relaxed);
@@ -232,7 +235,8 @@ impl Conn {
             reply::header(batch.out, header.xid, -1, ErrorCode::Unimplemented);
             self.sent();
             let reason = format!("the operation {} is not implemented", header.op);
-            self.link.set_close_cause(CloseCause::Server(reason.into()));
+            self.handle
+                .set_close_cause(CloseCause::Server(reason.into()));
             return FrameResult::close(CloseReason::Flush);
         };
         let added_watches = self.defer_large_replies.then(Box::<AddedWatches>::default);
@@ -242,13 +246,13 @@ impl Conn {
             settings: batch.settings,
             tree,
             watches: &shared.watches,
-            link: &self.link,
+            handle: &self.handle,
             ids: &self.ids,
             session: session.id,
             exceeded_limit: Cell::new(None),
             extra_cost: Cell::default(),
             added_watches: added_watches.as_deref(),
-            memory: ReplyMemory::new(self.link.account().limits(), self.defer_bulk_replies),
+            memory: ReplyMemory::new(self.handle.account().limits(), self.defer_bulk_replies),
         };
         let xid = if op == OpCode::Ping {
             xid::PING
@@ -280,7 +284,7 @@ impl Conn {
             }
             if shared.may_log_rejection(batch.now) {
                 tracing::warn!(
-                    peer = %self.link.peer,
+                    peer = %self.handle.peer,
                     bytes,
                     limit,
                     "read rejected: its reply does not fit in memory; add memory, or use `zooid cli`, which lists in pages"
@@ -293,7 +297,7 @@ impl Conn {
                 && reply_bytes > MAX_SMALL_REPLY_BYTES
             {
                 // An event must not precede the reply that registers its watch.
-                added.revert(&mut shared.watches.lock(), &self.link);
+                added.revert(&mut shared.watches.lock(), &self.handle);
                 return self.defer_reply(before, batch);
             }
             self.answered.reply_bytes = reply_bytes;
@@ -307,20 +311,20 @@ impl Conn {
         let operations = &shared.stats.operations;
         (self.run).add(
             operations,
-            self.link.id,
+            self.handle.id,
             op,
             REQUEST_HEADER_BYTES + body.len(),
             reply_bytes,
         );
         if let Some(weight) = self.sampler.next(batch.now.mono_ms) {
-            self.run.end(operations, self.link.id);
+            self.run.end(operations, self.handle.id);
             let read = SampledRead {
                 op,
                 body,
                 reply: &batch.out[before..],
                 started_us,
             };
-            read.record(shared, &self.link, weight, batch.now);
+            read.record(shared, &self.handle, weight, batch.now);
         }
         let answered = CompletedRequest {
             op: op.code(),
@@ -330,7 +334,7 @@ impl Conn {
             bytes: 0,
             is_measured: false,
         };
-        self.link.counters.answered(&answered, batch.now.mono_ms);
+        self.handle.counters.answered(&answered, batch.now.mono_ms);
         self.reads += 1;
         let reached = reading.exceeded_limit.take();
         if op != OpCode::Ping {
@@ -389,7 +393,7 @@ impl Conn {
         if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
             return FrameResult::close(CloseReason::TooManyWatches(reached));
         }
-        log_refused_watch(batch.shared, &self.link, reached, batch.now);
+        log_refused_watch(batch.shared, &self.handle, reached, batch.now);
         FrameResult::Done
     }
 }
@@ -397,14 +401,14 @@ impl Conn {
 /// Logs a rate-limited warning about a watch that exceeded a limit.
 pub(crate) fn log_refused_watch(
     shared: &ServerState,
-    link: &ConnHandle,
+    handle: &ConnHandle,
     reached: ExceededLimit,
     now: ClockReading,
 ) {
     if shared.may_log_rejection(now) {
         let ExceededLimit { key, limit } = reached;
         tracing::warn!(
-            peer = %link.peer,
+            peer = %handle.peer,
             limit,
             setting = %key,
             "a watch was refused: the client watches too many paths"

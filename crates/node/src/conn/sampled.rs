@@ -45,7 +45,7 @@ impl SampledRead<'_> {
     pub(crate) fn record(
         self,
         shared: &ServerState,
-        link: &ConnHandle,
+        handle: &ConnHandle,
         weight: u32,
         now: ClockReading,
     ) {
@@ -71,7 +71,7 @@ impl SampledRead<'_> {
             count_for_subtrees(shared, Access::Read, (op, body), weight);
         }
         let path = path(op, body);
-        let (client, times) = (link.peer.ip(), (weight, reply.len()));
+        let (client, times) = (handle.peer.ip(), (weight, reply.len()));
         let hottest = &shared.stats.hottest;
         hottest.note(Access::Read, path.as_deref(), client, times, now.mono_ms);
         if let Some(path) = path
@@ -87,7 +87,7 @@ impl Conn {
     /// Updates the rankings if that is due. `frame` has just been handled and charged.
     #[inline]
     pub(super) fn rank_cost(&mut self, frame: &[u8], now: ClockReading) {
-        let total = self.link.meter.total();
+        let total = self.handle.meter.total();
         if total >= self.ranked.cost + RANKING_STEP || now.mono_ms >= self.ranked.due_ms {
             self.update_rankings(total, frame, now);
         }
@@ -101,7 +101,7 @@ impl Conn {
         }
         let totals = RankedTotals {
             cost,
-            delayed_ms: self.link.meter.delayed_ms(),
+            delayed_ms: self.handle.meter.delayed_ms(),
             due_ms: now.mono_ms + RANKING_INTERVAL_MS,
         };
         let before = std::mem::replace(&mut self.ranked, totals);
@@ -121,7 +121,7 @@ impl Conn {
             }
             _ => Some(path),
         });
-        let (rankings, client) = (&self.shared.rankings, self.link.peer.ip());
+        let (rankings, client) = (&self.shared.rankings, self.handle.peer.ip());
         rankings.record_cost(client, subtree, cost, now.wall_ms);
         let delayed_ms = (self.ranked.delayed_ms - before.delayed_ms) as i64;
         if delayed_ms > 0 {
@@ -169,7 +169,7 @@ impl Conn {
         } else {
             paths.extend(path(op, body));
         }
-        let client = self.link.peer.ip();
+        let client = self.handle.peer.ip();
         let times = (weight, body.len());
         let mut paths = paths.iter().map(|path| &**path);
         let hottest = &stats.hottest;
@@ -177,7 +177,7 @@ impl Conn {
         for path in paths {
             hottest.note_path(Access::Write, path, weight, now.mono_ms);
         }
-        self.link.trace.begin(&stats.stages, weight)
+        self.handle.trace.begin(&stats.stages, weight)
     }
 }
 

@@ -65,7 +65,7 @@ impl Conn {
                 (None, _) => SlowReadCause::Execution,
             },
         };
-        read.log(&self.shared, &self.link, now_ms);
+        read.log(&self.shared, &self.handle, now_ms);
     }
 }
 
@@ -88,13 +88,13 @@ pub(crate) enum SlowReadCause {
 impl SlowRead {
     /// Logs a rate-limited warning.
     #[cold]
-    pub(crate) fn log(&self, shared: &ServerState, link: &ConnHandle, now_ms: i64) {
+    pub(crate) fn log(&self, shared: &ServerState, handle: &ConnHandle, now_ms: i64) {
         let Some(times) = shared.slow_reads.lock().record(&(), now_ms) else {
             return;
         };
-        let session = link.counters.session.load(Ordering::Relaxed);
+        let session = handle.counters.session.load(Ordering::Relaxed);
         tracing::warn!(
-            peer = %link.peer,
+            peer = %handle.peer,
             session = format_args!("0x{session:x}"),
             operation = self.op.map(tracing::field::debug),
             path = self.path.as_deref(),

@@ -19,7 +19,7 @@ pub struct Submission(pub(crate) SubmissionKind);
 pub(crate) enum SubmissionKind {
     /// Renew the session's lease, then wake the connection. This has no reply and needs no permit.
     RenewLease {
-        link: Arc<ConnHandle>,
+        handle: Arc<ConnHandle>,
         session: Arc<Session>,
     },
     Request(Request),
@@ -41,7 +41,7 @@ pub(crate) enum Request {
 
 /// A handshake that the core has not completed.
 pub(crate) struct PendingHandshake {
-    pub link: Arc<ConnHandle>,
+    pub handle: Arc<ConnHandle>,
     /// The negotiated session timeout.
     pub timeout_ms: i32,
     /// Monotonic time at which it was read, ms.
@@ -71,14 +71,14 @@ pub(crate) enum RequestKind {
 impl Submission {
     /// A handshake that resumes the session `resumed`, or else opens one.
     pub(crate) fn handshake(
-        link: Arc<ConnHandle>,
+        handle: Arc<ConnHandle>,
         resumed: Option<i64>,
         (timeout_ms, received_ms): (i32, i64),
         settings: &Settings,
         permit: Permit,
     ) -> Submission {
         let handshake = PendingHandshake {
-            link,
+            handle,
             timeout_ms,
             received_ms,
             // As in Java, resuming a session is not counted as an operation.
@@ -101,8 +101,8 @@ impl Submission {
         })))
     }
 
-    pub(crate) fn lease_renewal(link: Arc<ConnHandle>, session: Arc<Session>) -> Submission {
-        Submission(SubmissionKind::RenewLease { link, session })
+    pub(crate) fn lease_renewal(handle: Arc<ConnHandle>, session: Arc<Session>) -> Submission {
+        Submission(SubmissionKind::RenewLease { handle, session })
     }
 
     /// An operator's request, on the new connection `conn`, to close a global session.
@@ -111,10 +111,10 @@ impl Submission {
     }
 
     /// A new session, for a simulation without connections.
-    pub fn open(shared: &Arc<ServerState>, link: Arc<ConnHandle>, times: (i32, i64)) -> Self {
+    pub fn open(shared: &Arc<ServerState>, handle: Arc<ConnHandle>, times: (i32, i64)) -> Self {
         let (permit, _) =
             Admission::new(shared.clone()).acquire(RequestSize::HANDSHAKE, Cost::ZERO);
-        Submission::handshake(link, None, times, &shared.settings(), permit)
+        Submission::handshake(handle, None, times, &shared.settings(), permit)
     }
 
     /// A write, for a simulation without connections.
@@ -143,8 +143,8 @@ impl Request {
         match self {
             Request::Open(handshake)
             | Request::OpenLocal(handshake)
-            | Request::Resume { handshake, .. } => handshake.link,
-            Request::Session(SessionRequest { request, .. }) => request.link,
+            | Request::Resume { handshake, .. } => handshake.handle,
+            Request::Session(SessionRequest { request, .. }) => request.handle,
         }
     }
 }
@@ -160,21 +160,21 @@ impl Conn {
     ) -> Submission {
         let size = RequestSize::of_request(&self.shared.settings(), &[]);
         let request =
-            WriteRequest::without_body(self.link.clone(), session, (op, xid), now.mono_ms);
+            WriteRequest::without_body(self.handle.clone(), session, (op, xid), now.mono_ms);
         Submission::new(kind, request, self.admit(0, size, Cost::ZERO))
     }
 }
 
 impl WriteRequest {
     pub(crate) fn without_body(
-        link: Arc<ConnHandle>,
+        handle: Arc<ConnHandle>,
         session: Arc<Session>,
         (op, xid): (OpCode, i32),
         received_ms: i64,
     ) -> Box<WriteRequest> {
         Box::new(WriteRequest {
-            ids: link.identities(),
-            link,
+            ids: handle.identities(),
+            handle,
             session,
             op,
             xid,

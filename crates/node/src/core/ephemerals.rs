@@ -28,10 +28,10 @@ impl EphemeralWarnings {
             .collect();
         drop(tree);
         for &(id, nodes) in large.iter().filter(|(id, _)| !self.reported.contains(id)) {
-            let link = shared.sessions.get(id).and_then(|session| session.link());
+            let handle = shared.sessions.get(id).and_then(|session| session.handle());
             tracing::warn!(
                 session = format_args!("0x{id:x}"),
-                peer = link.map(|link| tracing::field::display(link.peer)),
+                peer = handle.map(|handle| tracing::field::display(handle.peer)),
                 nodes,
                 "a session owns many ephemeral nodes, and all clients will wait while one transaction deletes \
                  them; spread the nodes over several sessions"

@@ -78,7 +78,7 @@ impl Holding {
             for work in requests {
                 match work {
                     WaitReason::Transaction(_, ReplyTarget::Open { handshake, .. }) => {
-                        pipeline.disconnect(handshake.link);
+                        pipeline.disconnect(handshake.handle);
                     }
                     work => self.requests.in_flight.push(session, work),
                 }
@@ -136,7 +136,7 @@ impl HeldRequests {
                     }
                 },
             };
-            if pipeline.is_open(&request.link) && !recent_holds.may_resend(&request) {
+            if pipeline.is_open(&request.handle) && !recent_holds.may_resend(&request) {
                 tracing::warn!(
                     session = format_args!("0x{:x}", request.session.id),
                     op = ?request.op,
@@ -145,12 +145,12 @@ impl HeldRequests {
                     "connection closed: the link to the leader was lost each time its request was sent; \
                      if the request is large, check that all members have the same jute.maxbuffer"
                 );
-                request.link.set_close_cause(CloseCause::server(
+                request.handle.set_close_cause(CloseCause::server(
                     "the link to the leader was lost each time its request was sent",
                 ));
-                pipeline.disconnect(request.link.clone());
+                pipeline.disconnect(request.handle.clone());
             }
-            resent += u64::from(pipeline.is_open(&request.link));
+            resent += u64::from(pipeline.is_open(&request.handle));
             requests.push(revert_admission(pipeline, request));
         }
         let stats = &pipeline.shared.ensemble.failover;
@@ -159,9 +159,9 @@ impl HeldRequests {
         requests.extend(self.unsent);
         for request in &requests {
             if let Request::Session(SessionRequest { request, .. }) = request
-                && !pipeline.is_open(&request.link)
+                && !pipeline.is_open(&request.handle)
             {
-                request.link.fence();
+                request.handle.fence();
             }
         }
         requests
@@ -185,7 +185,7 @@ fn as_waiting(pipeline: &mut Pipeline, work: QueuedOperation) -> Option<(i64, Wa
         Apply(_, ReplyTarget::Open { handshake, .. })
         | Answer(UnloggedReply::SessionEnded(handshake))
         | Confirm(UnloggedReply::SessionEnded(handshake)) => {
-            pipeline.disconnect(handshake.link);
+            pipeline.disconnect(handshake.handle);
             None
         }
         Confirm(answer) => Some((answer.session()?, WaitReason::Sync(answer))),
@@ -208,7 +208,7 @@ fn revert_admission(pipeline: &Pipeline, request: PendingReply) -> Request {
     let sessions = &pipeline.shared.sessions;
     request.session.end_write();
     if !sessions.holds(&request.session) {
-        request.link.fence();
+        request.handle.fence();
     } else if request.op == OpCode::CloseSession {
         sessions.revert_close(&request.session);
         sessions.track_expiry(request.session.clone());

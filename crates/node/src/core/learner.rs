@@ -97,7 +97,7 @@ impl Learner {
     pub(super) fn into_holding(self, pipeline: &mut Pipeline) -> Option<Holding> {
         let mut holding = Holding::new(self.leases?, self.held.unwrap_or_default());
         for revalidation in self.revalidations.into_values().flatten() {
-            pipeline.disconnect(revalidation.handshake.link);
+            pipeline.disconnect(revalidation.handshake.handle);
         }
         holding.keep_forwarded(pipeline, self.waiting);
         Some(holding)
@@ -146,7 +146,7 @@ impl Learner {
         // The learner assigns the ID, but the client learns it only when the transaction that creates
         // the session is applied. No client holds a session that a new leader could lack.
         let sessions = &pipeline.shared.sessions;
-        let session = sessions.create(handshake.timeout_ms, &handshake.link, now);
+        let session = sessions.create(handshake.timeout_ms, &handshake.handle, now);
         let reply = ReplyTarget::Open {
             handshake,
             session: session.clone(),
@@ -168,7 +168,7 @@ impl Learner {
         }
         // Fence first: the leader would accept a write that the old connection forwards after the
         // revalidation request.
-        if let Some(previous) = known.and_then(|known| known.link()) {
+        if let Some(previous) = known.and_then(|known| known.handle()) {
             previous.fence();
         }
         let timeout_ms = handshake.timeout_ms;
@@ -303,7 +303,7 @@ impl Learner {
         // The leader's answer decides, even if the session is not in this server's table.
         let (sessions, woken) = (&pipeline.shared.sessions, &mut pipeline.woken);
         let attached = valid
-            .then(|| sessions.attach_valid(session, timeout_ms, &handshake.link, now, woken))
+            .then(|| sessions.attach_valid(session, timeout_ms, &handshake.handle, now, woken))
             .and_then(Result::ok);
         if self.leases.is_none() {
             return self.resume(pipeline, handshake, attached);

@@ -181,14 +181,14 @@ impl LeaseRenewals {
             }
             let due_ms = activity.session.lease.disconnect_ms(activity.since_ms);
             if due_ms <= now.mono_ms {
-                overdue.extend(activity.session.link());
+                overdue.extend(activity.session.handle());
             } else {
                 next_ms = next_ms.min(due_ms);
             }
             due_ms > now.mono_ms
         });
         self.next_timeout_ms = (next_ms < i64::MAX).then_some(next_ms);
-        overdue.retain(|link| !link.is_fenced());
+        overdue.retain(|handle| !handle.is_fenced());
         if overdue.is_empty() {
             return;
         }
@@ -200,6 +200,6 @@ impl LeaseRenewals {
         timeouts.fetch_add(overdue.len() as u64, Ordering::Relaxed);
         overdue
             .into_iter()
-            .for_each(|link| pipeline.disconnect(link));
+            .for_each(|handle| pipeline.disconnect(handle));
     }
 }

@@ -141,7 +141,7 @@ impl Pipeline {
         let check = SubtreeCheck {
             acls,
             settings: &self.settings,
-            readable_region: &request.link.readable_region,
+            readable_region: &request.handle.readable_region,
             ids: &request.ids,
             denials: &denials,
         };
@@ -208,8 +208,8 @@ impl Pipeline {
         now: ClockReading,
     ) -> Option<PendingReply> {
         let request = &*submitted.request;
-        if request.link.is_fenced() || !self.is_current(&request.session) {
-            self.disconnect(request.link.clone());
+        if request.handle.is_fenced() || !self.is_current(&request.session) {
+            self.disconnect(request.handle.clone());
             return None;
         }
         let closes = request.op == OpCode::CloseSession;
@@ -217,22 +217,22 @@ impl Pipeline {
             // The session expired first. That transaction closes the session's own connection, but not an
             // operator's.
             if request.xid == Conn::OPERATOR_XID {
-                self.disconnect(request.link.clone());
+                self.disconnect(request.handle.clone());
             }
             return None;
         }
         request.session.begin_write();
         if request.is_measured {
-            self.end_queue_stage(&request.link);
+            self.end_queue_stage(&request.handle);
         }
         Some(PendingReply::new(submitted, now.mono_ms))
     }
 
     /// Ends the queue stage of a traced write.
-    fn end_queue_stage(&mut self, link: &ConnHandle) {
+    fn end_queue_stage(&mut self, handle: &ConnHandle) {
         self.measured += 1;
         let stages = &self.shared.stats.stages;
-        (link.trace).ended(stages, Some(Stage::Queue), stages.now_us());
+        (handle.trace).ended(stages, Some(Stage::Queue), stages.now_us());
     }
 
     /// Enqueues a reply that needs no transaction, so that it follows all earlier replies.

@@ -48,7 +48,7 @@ impl Proposer {
         match request {
             Request::Open(handshake) => {
                 let sessions = &pipeline.shared.sessions;
-                let session = sessions.create(handshake.timeout_ms, &handshake.link, now);
+                let session = sessions.create(handshake.timeout_ms, &handshake.handle, now);
                 let append = self.opening(pipeline, &session, now);
                 self.enqueue(pipeline, append, ReplyTarget::Open { handshake, session });
             }

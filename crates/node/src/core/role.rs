@@ -99,9 +99,9 @@ impl Role {
             Role::Leading(_) => (ServingMode::Leader, true),
             Role::Learning(learner) => (ServingMode::Learner, learner.leader_has_extensions),
             // Clients are held only between two leaders that have the extensions.
-            Role::Holding(_) => (ServingMode::Nothing, true),
+            Role::Holding(_) => (ServingMode::NotServing, true),
             Role::ReadOnly => (ServingMode::ReadOnly, false),
-            Role::Idle => (ServingMode::Nothing, false),
+            Role::Idle => (ServingMode::NotServing, false),
         };
         ServingState {
             mode,

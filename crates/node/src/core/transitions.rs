@@ -70,8 +70,8 @@ impl ServerCore {
     /// Disconnects all clients. The driver then queues the installation of the state at `zxid`
     /// after all earlier disk operations.
     pub fn begin_restore(&mut self, zxid: i64) {
-        for link in self.pipeline.shared.links.read().values() {
-            link.set_close_cause(CloseCause::server("an administrator restored a snapshot"));
+        for handle in self.pipeline.shared.handles.read().values() {
+            handle.set_close_cause(CloseCause::server("an administrator restored a snapshot"));
         }
         self.stop_serving();
         self.pipeline.shared.feed.snapshot(zxid);
@@ -81,7 +81,7 @@ impl ServerCore {
     /// sessions that it contains.
     pub fn end_restore(&mut self, now: ClockReading) {
         self.begin_feed();
-        self.begin_term(ServingMode::Alone, false, now);
+        self.begin_term(ServingMode::Standalone, false, now);
         let proposer = Proposer::new(&mut self.pipeline, false);
         self.enter(Role::Standalone(proposer));
     }
@@ -231,7 +231,7 @@ impl ServerCore {
             Role::Holding(_) | Role::ReadOnly | Role::Idle => {}
         }
         shared.publish(ServingState {
-            mode: ServingMode::Nothing,
+            mode: ServingMode::NotServing,
             ..self.role.serving_state()
         });
         std::mem::replace(&mut self.role, Role::Idle)

@@ -169,8 +169,8 @@ impl Member {
     /// Accepts a request from a connection.
     pub fn accept(&mut self, submission: Submission, now: ClockReading) {
         match submission.0 {
-            SubmissionKind::RenewLease { link, session } => {
-                self.fence_if_moved(&link, session.id);
+            SubmissionKind::RenewLease { handle, session } => {
+                self.fence_if_moved(&handle, session.id);
                 self.core.request_renewal(session, now);
             }
             SubmissionKind::Request(request) => self.submit_request(request, now),
@@ -183,7 +183,7 @@ impl Member {
                 // Only one reconfig may be in flight, so the peer must first see all prepared proposals.
                 self.flush_to_peer(now);
             }
-            self.fence_if_moved(&request.link, request.session.id);
+            self.fence_if_moved(&request.handle, request.session.id);
         }
         self.core.submit_with(request, Some(&self.peer), now);
         self.start_accepted_transfer(now);
@@ -191,9 +191,9 @@ impl Member {
 
     /// Fences a connection whose session has moved to one of this member's observers.
     #[inline]
-    fn fence_if_moved(&self, link: &ConnHandle, session: i64) {
+    fn fence_if_moved(&self, handle: &ConnHandle, session: i64) {
         if self.peer.tracks_session_owners() && self.peer.has_moved_to_observer(session) {
-            link.fence();
+            handle.fence();
         }
     }
 
@@ -339,7 +339,7 @@ impl Member {
 
     /// Tells the peer whether clients are held, or will be if the term ends.
     fn report_clients(&mut self) {
-        let holds_clients = self.core.has_fast_failover() && !self.shared.links.read().is_empty();
+        let holds_clients = self.core.has_fast_failover() && !self.shared.handles.read().is_empty();
         self.peer.set_holds_clients(holds_clients);
     }
 

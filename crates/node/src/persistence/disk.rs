@@ -446,10 +446,10 @@ impl Disk {
                 remove_all(&*self.files, &self.dirs)?;
                 self.log.restart_after(0)?;
                 // Clients that are held during an election must not read the empty tree.
-                for link in self.shared.links.read().values() {
-                    if link.counters.session.load(Ordering::Relaxed) != 0 {
-                        link.set_close_cause(CloseCause::NoQuorum);
-                        link.close(CloseMode::Now);
+                for handle in self.shared.handles.read().values() {
+                    if handle.counters.session.load(Ordering::Relaxed) != 0 {
+                        handle.set_close_cause(CloseCause::NoQuorum);
+                        handle.close(CloseMode::Now);
                     }
                 }
                 self.shared.replace_tree(self.empty());

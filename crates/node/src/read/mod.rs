@@ -33,7 +33,7 @@ pub(crate) struct ReadContext<'r> {
     pub settings: &'r Settings,
     pub tree: &'r Tree,
     pub watches: &'r Mutex<Watches>,
-    pub link: &'r ConnHandle,
+    pub handle: &'r ConnHandle,
     pub ids: &'r [Id<'static>],
     pub subtree_acls: &'r CachedSubtreeAcls,
     pub denials: RequestDenials,
@@ -53,22 +53,22 @@ pub(crate) struct AddedWatches(RefCell<Vec<(Box<str>, WatchType)>>);
 
 impl AddedWatches {
     #[cold]
-    fn record_if_new(&self, watches: &Watches, link: &ConnHandle, path: &str, mode: Mode) {
+    fn record_if_new(&self, watches: &Watches, handle: &ConnHandle, path: &str, mode: Mode) {
         let kind = match mode {
             Mode::StdData => WatchType::Data,
             Mode::StdChild => WatchType::Children,
             Mode::Persistent => WatchType::Persistent,
             Mode::Recursive => WatchType::PersistentRecursive,
         };
-        if !watches.contains(link.id, path, kind) {
+        if !watches.contains(handle.id, path, kind) {
             self.0.borrow_mut().push((path.into(), kind));
         }
     }
 
     /// Removes the watches. The caller still holds the tree's lock, so none has fired.
-    pub(crate) fn revert(&self, watches: &mut Watches, link: &ConnHandle) {
+    pub(crate) fn revert(&self, watches: &mut Watches, handle: &ConnHandle) {
         for (path, kind) in self.0.take() {
-            watches.remove(link.id, &path, kind);
+            watches.remove(handle.id, &path, kind);
         }
     }
 }
@@ -192,13 +192,13 @@ impl ReadContext<'_> {
                 let r: CheckWatchesRequest<'_> = read(from)?;
                 let kind = WatchType::from_i32(r.kind).ok_or(ErrorCode::MarshallingError)?;
                 let path = r.path.as_deref().unwrap_or(NULL_PATH);
-                found(self.watches.lock().contains(self.link.id, path, kind))
+                found(self.watches.lock().contains(self.handle.id, path, kind))
             }
             OpCode::RemoveWatches => {
                 let r: RemoveWatchesRequest<'_> = read(from)?;
                 let kind = WatchType::from_i32(r.kind).ok_or(ErrorCode::MarshallingError)?;
                 let path = r.path.as_deref().unwrap_or(NULL_PATH);
-                found(self.watches.lock().remove(self.link.id, path, kind))
+                found(self.watches.lock().remove(self.handle.id, path, kind))
             }
             other => unreachable!("{other:?} is not answered here"),
         }
@@ -214,10 +214,10 @@ impl ReadContext<'_> {
 
     /// Registers a watch, which is either new or restored by a reconnecting client.
     fn register(&self, path: &str, mode: Mode, is_reconnect: bool) -> Result<(), ErrorCode> {
-        let (conn, account) = (self.link.id, self.link.account());
+        let (conn, account) = (self.handle.id, self.handle.account());
         let mut watches = self.watches.lock();
         if let Some(added) = self.added_watches {
-            added.record_if_new(&watches, self.link, path, mode);
+            added.record_if_new(&watches, self.handle, path, mode);
         }
         let before = watches.bytes();
         let own = watches.add_counted(conn, path, mode, account.watches());
@@ -244,7 +244,7 @@ impl ReadContext<'_> {
         Some(SubtreeCheck {
             acls: self.subtree_acls.get()?,
             settings: self.settings,
-            readable_region: &self.link.readable_region,
+            readable_region: &self.handle.readable_region,
             ids: self.ids,
             denials: &self.denials,
         })
@@ -460,7 +460,7 @@ impl ReadContext<'_> {
     /// of the reply so far.
     fn spend_recorded(&self, budget: &mut usize, bytes: usize) -> Result<(), ErrorCode> {
         let spent = self.reply_budget().saturating_sub(*budget);
-        self.link.account().limits().record_reply(spent + bytes);
+        self.handle.account().limits().record_reply(spent + bytes);
         spend(budget, bytes)
     }
 
@@ -471,7 +471,7 @@ impl ReadContext<'_> {
     }
 
     fn memory_budget(&self) -> usize {
-        usize::try_from(self.link.account().limits().all_bytes.get()).unwrap_or(usize::MAX)
+        usize::try_from(self.handle.account().limits().all_bytes.get()).unwrap_or(usize::MAX)
     }
 
     /// Restores a reconnecting client's watches. A watch that missed a change fires immediately,

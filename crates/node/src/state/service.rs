@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 #[repr(u8)]
 pub enum ServingMode {
     /// Standalone: accepts all requests. A transaction commits once it is on this server's disk.
-    Alone,
+    Standalone,
     /// Accepts all requests. A transaction commits once a quorum has it.
     Leader,
     /// Accepts all requests, and forwards writes to the leader.
@@ -15,21 +15,21 @@ pub enum ServingMode {
     /// Accepts only reads, because there is no leader (`ReadOnlyZooKeeperServer` in Java).
     ReadOnly,
     /// Accepts no sessions, because there is no leader. With fast failover, clients may stay connected.
-    Nothing,
+    NotServing,
 }
 
 const ALL: [ServingMode; 5] = [
-    ServingMode::Alone,
+    ServingMode::Standalone,
     ServingMode::Leader,
     ServingMode::Learner,
     ServingMode::ReadOnly,
-    ServingMode::Nothing,
+    ServingMode::NotServing,
 ];
 
 impl ServingMode {
     /// Whether this server prepares transactions.
     pub fn prepares_transactions(self) -> bool {
-        matches!(self, ServingMode::Alone | ServingMode::Leader)
+        matches!(self, ServingMode::Standalone | ServingMode::Leader)
     }
 }
 
@@ -53,7 +53,7 @@ const STOPPING: u8 = 1 << 7;
 
 impl ServingState {
     pub(crate) const STANDALONE: ServingState = ServingState {
-        mode: ServingMode::Alone,
+        mode: ServingMode::Standalone,
         has_leases: false,
         has_write_extensions: true,
     };

@@ -62,7 +62,7 @@ pub struct ServerState {
     /// The queue of observations for the session history.
     pub session_events: SessionEvents,
     /// Connections.
-    pub links: RwLock<HashMap<ConnId, Arc<ConnHandle>, foldhash::fast::FixedState>>,
+    pub handles: RwLock<HashMap<ConnId, Arc<ConnHandle>, foldhash::fast::FixedState>>,
     /// Packets and latencies.
     pub stats: Stats,
     /// Writes and handshakes in the pipeline.
@@ -72,7 +72,7 @@ pub struct ServerState {
     /// Bytes of large requests in the pipeline.
     pub large_request_bytes: AtomicI64,
     /// The remaining budget for unsent replies and events, in bytes.
-    pub waiting_room: Arc<AtomicI64>,
+    pub output_budget: Arc<AtomicI64>,
     /// The limits on each client's buffers, watches and identities.
     pub client_limits: Arc<ActiveLimits>,
     /// Transactions after which the tree's digest differed from the log's.
@@ -178,12 +178,12 @@ impl ServerState {
             watches: Mutex::new(Watches::new()),
             sessions,
             session_events: SessionEvents::default(),
-            links: RwLock::default(),
+            handles: RwLock::default(),
             stats: Stats::default(),
             outstanding: AtomicUsize::new(0),
             scheduler: Scheduler::new(),
             large_request_bytes: AtomicI64::new(0),
-            waiting_room: Arc::new(AtomicI64::new(MAX_WAITING_BYTES_IN_ALL)),
+            output_budget: Arc::new(AtomicI64::new(MAX_WAITING_BYTES_IN_ALL)),
             digest_mismatches: AtomicU64::new(0),
             digest_log: Mutex::default(),
             load_ms,
@@ -388,9 +388,9 @@ impl ServerState {
     /// Whether client requests are accepted. A leader may be configured not to (`leaderServes`).
     pub fn is_serving(&self) -> bool {
         let serves = match self.service() {
-            ServingMode::Alone | ServingMode::Learner | ServingMode::ReadOnly => true,
+            ServingMode::Standalone | ServingMode::Learner | ServingMode::ReadOnly => true,
             ServingMode::Leader => self.settings().leader_serves,
-            ServingMode::Nothing => false,
+            ServingMode::NotServing => false,
         };
         serves && !self.service.is_stopping()
     }
@@ -399,7 +399,7 @@ impl ServerState {
     pub fn is_running(&self) -> bool {
         let runs = matches!(
             self.service(),
-            ServingMode::Alone | ServingMode::Leader | ServingMode::Learner
+            ServingMode::Standalone | ServingMode::Leader | ServingMode::Learner
         );
         runs && !self.service.is_stopping()
     }

@@ -43,7 +43,7 @@ fn decode(codec: &mut Codec, chunks: &[&[u8]]) -> Result<Vec<u8>, CodecError> {
             input.drain(..consumed);
         }
     }
-    assert_eq!(input, [], "unconsumed input");
+    assert_eq!(input, [0; 0], "unconsumed input");
     Ok(out)
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zooid_client::{Client, CreateMode, ErrorCode};
 use zooid_node::administrators::{REVOKED, encode, hash};
-use zooid_node::limits::Rule;
+use zooid_node::limit_rules::Rule;
 use zooid_proto::admin::AdminSecret;
 use zooid_proto::reserved::ADMINISTRATORS;
 

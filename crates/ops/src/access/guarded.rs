@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use zooid_client::{Client, CreateMode, Error, ErrorCode, Op};
 use zooid_node::administrators::REVOKED;
-use zooid_node::limits::Rule;
+use zooid_node::limit_rules::Rule;
 use zooid_proto::path;
 use zooid_proto::reserved::ADMINISTRATORS;
 use zooid_subtree::Walker;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use zooid_node::limits::{Action, Subject};
+use zooid_node::limit_rules::{Action, Subject};
 
 use crate::access::limits;
 use crate::administrator::Administrator;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use zooid_client::{Client, CreateMode, Op};
-use zooid_node::limits::{Action, MAX_RULES, Rule, Subject};
+use zooid_node::limit_rules::{Action, MAX_RULES, Rule, Subject};
 use zooid_proto::reserved::LIMITS;
 
 use crate::access::guarded::{create_parent, explain, has_parent, if_readable};

@@ -3,12 +3,12 @@
 use anyhow::{Context as _, anyhow, bail, ensure};
 use zooid_runtime::{DescribePolicy, FinishReload, PolicyUpdate, PolicyView, UpdatePolicy};
 
-use crate::administrator::{Administrator, CallError, Member};
+use crate::administrator::{Administrator, CallError, MemberEndpoint};
 
 /// The members' answers.
 pub(crate) struct PolicyViews {
-    views: Vec<(Member, PolicyView)>,
-    failures: Vec<(Member, CallError)>,
+    views: Vec<(MemberEndpoint, PolicyView)>,
+    failures: Vec<(MemberEndpoint, CallError)>,
 }
 
 /// The result of an update.
@@ -41,7 +41,7 @@ impl PolicyViews {
     }
 
     /// The member with the newest policy, preferably a serving one.
-    pub(crate) fn newest(&self) -> anyhow::Result<&(Member, PolicyView)> {
+    pub(crate) fn newest(&self) -> anyhow::Result<&(MemberEndpoint, PolicyView)> {
         let views = self.views.iter();
         let newest = views.max_by_key(|(_, view)| (view.is_serving, view.version));
         newest.with_context(|| {
@@ -51,18 +51,18 @@ impl PolicyViews {
     }
 
     /// The members that gave a view.
-    pub(crate) fn members(&self) -> Vec<Member> {
+    pub(crate) fn members(&self) -> Vec<MemberEndpoint> {
         self.views.iter().map(|it| it.0.clone()).collect()
     }
 
     /// The version of a member's policy, if it can submit a change.
-    pub(crate) fn serving_version(&self, member: &Member) -> Option<i64> {
+    pub(crate) fn serving_version(&self, member: &MemberEndpoint) -> Option<i64> {
         let (_, view) = self.views.iter().find(|it| it.0 == *member)?;
         view.is_serving.then_some(view.version)
     }
 
     /// The serving member with the newest policy.
-    pub(crate) fn submitter(&self) -> anyhow::Result<&Member> {
+    pub(crate) fn submitter(&self) -> anyhow::Result<&MemberEndpoint> {
         let (member, view) = self.newest()?;
         ensure!(
             view.is_serving,
@@ -107,7 +107,7 @@ impl PolicyViews {
     pub(crate) async fn commit_through(
         &self,
         admin: &Administrator,
-        submitter: &Member,
+        submitter: &MemberEndpoint,
         update: PolicyUpdate,
     ) -> anyhow::Result<UpdateOutcome> {
         let request = UpdatePolicy {

@@ -41,24 +41,24 @@ const REPLICATION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The target of a control request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Member {
+pub struct MemberEndpoint {
     /// The server ID, if it is known.
     pub id: Option<i64>,
     /// The client address. It is empty if the membership does not reveal it.
     pub address: String,
 }
 
-impl Member {
+impl MemberEndpoint {
     /// Names a member.
-    pub fn new(id: Option<i64>, address: impl Into<String>) -> Member {
-        Member {
+    pub fn new(id: Option<i64>, address: impl Into<String>) -> MemberEndpoint {
+        MemberEndpoint {
             id,
             address: address.into(),
         }
     }
 }
 
-impl fmt::Display for Member {
+impl fmt::Display for MemberEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.id, self.address.as_str()) {
             (Some(id), "") => write!(f, "server.{id}"),
@@ -134,9 +134,12 @@ impl Administrator {
     }
 
     /// The member whose token this administrator holds. Calls to it need no quorum.
-    pub fn local_member(&self) -> Option<Member> {
+    pub fn local_member(&self) -> Option<MemberEndpoint> {
         let ensemble = self.local_config()?.ensemble.as_ref();
-        Some(Member::new(ensemble.map(|it| it.sid), &self.servers))
+        Some(MemberEndpoint::new(
+            ensemble.map(|it| it.sid),
+            &self.servers,
+        ))
     }
 
     /// Returns the session, which the first call opens.
@@ -194,7 +197,7 @@ impl Administrator {
     ///
     /// # Errors
     /// An address is invalid, or leads to several members.
-    pub async fn members(&self) -> anyhow::Result<Vec<Member>> {
+    pub async fn members(&self) -> anyhow::Result<Vec<MemberEndpoint>> {
         let survey = self.prober().await?.collect(ProbeDepth::All).await;
         if let Some((addresses, _)) = survey.shared().iter().find(|(_, ids)| ids.len() > 1) {
             bail!(
@@ -204,8 +207,11 @@ impl Administrator {
         }
         let located = survey
             .members()
-            .map(|one| Member::new(one.id, &one.address));
-        let unlocated = survey.unknown().iter().map(|id| Member::new(Some(*id), ""));
+            .map(|one| MemberEndpoint::new(one.id, &one.address));
+        let unlocated = survey
+            .unknown()
+            .iter()
+            .map(|id| MemberEndpoint::new(Some(*id), ""));
         let mut members = Vec::from_iter(located.chain(unlocated));
         members.dedup_by(|a, b| a.id.is_some() && a.id == b.id);
         Ok(members)
@@ -217,7 +223,7 @@ impl Administrator {
     /// See [`CallError`].
     pub async fn call<O: Operation>(
         &self,
-        member: &Member,
+        member: &MemberEndpoint,
         operation: &O,
     ) -> Result<O::Reply, CallError> {
         self.prepare_call(member, operation).await.await
@@ -230,7 +236,7 @@ impl Administrator {
     pub async fn call_all<O: Operation>(
         &self,
         operation: &O,
-    ) -> anyhow::Result<Vec<(Member, Result<O::Reply, CallError>)>> {
+    ) -> anyhow::Result<Vec<(MemberEndpoint, Result<O::Reply, CallError>)>> {
         Ok(self.call_each(&self.members().await?, operation).await)
     }
 
@@ -238,7 +244,7 @@ impl Administrator {
     pub(crate) async fn gather<O: Operation>(
         &self,
         operation: &O,
-    ) -> anyhow::Result<(Vec<(Member, O::Reply)>, Vec<String>)> {
+    ) -> anyhow::Result<(Vec<(MemberEndpoint, O::Reply)>, Vec<String>)> {
         let (mut replies, mut failures) = (Vec::new(), Vec::new());
         for (member, result) in self.call_all(operation).await? {
             match result {
@@ -258,9 +264,9 @@ impl Administrator {
     /// Runs an operation on these members concurrently, and returns the results in their order.
     pub async fn call_each<O: Operation>(
         &self,
-        members: &[Member],
+        members: &[MemberEndpoint],
         operation: &O,
-    ) -> Vec<(Member, Result<O::Reply, CallError>)> {
+    ) -> Vec<(MemberEndpoint, Result<O::Reply, CallError>)> {
         let mut calls = JoinSet::new();
         for member in members {
             let (call, member) = (self.prepare_call(member, operation).await, member.clone());
@@ -274,7 +280,7 @@ impl Administrator {
     /// Chooses the credential for a member, and returns a call that borrows nothing.
     async fn prepare_call<O: Operation>(
         &self,
-        member: &Member,
+        member: &MemberEndpoint,
         operation: &O,
     ) -> Pin<Box<dyn Future<Output = Result<O::Reply, CallError>> + Send>> {
         let security = match self.local_config.is_some() && member.address == self.servers {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use zooid_model::id::parse_hex;
 use zooid_runtime::control::sessions::{CloseSession, ListSessions, ListedSession};
 
-use crate::administrator::{Administrator, Member};
+use crate::administrator::{Administrator, MemberEndpoint};
 
 /// The last failure of a list that may be outdated.
 pub(crate) const NO_LEADER: &str = "recent changes: no member has a leader";
@@ -74,7 +74,7 @@ pub struct Session {
     /// The server ID of the member that its client is connected to.
     pub member: Option<i64>,
     #[serde(skip)]
-    reporter: Member,
+    reporter: MemberEndpoint,
 }
 
 /// Returns the selected sessions, the busiest first, and a message for each member that did not answer. The

@@ -4,7 +4,7 @@ use zooid_client::Security;
 use zooid_health::{Finding, Level, Survey};
 use zooid_runtime::control::open_subtrees::OpenSubtrees;
 
-use crate::administrator::{Administrator, CallError, Member};
+use crate::administrator::{Administrator, CallError, MemberEndpoint};
 
 /// Has one serving member scan its tree. That needs the `local` administrator, or a secret in `security`.
 /// It writes no node, so a local administrator asks only its own member.
@@ -23,7 +23,7 @@ pub async fn scan(
         .serving()
         .filter_map(|(one, _)| match admin.local_member() {
             Some(own) => (own.id.is_none() || own.id == one.id).then_some(own),
-            None => Some(Member::new(one.id, &one.address)),
+            None => Some(MemberEndpoint::new(one.id, &one.address)),
         });
     let mut failure = None;
     for member in members {

@@ -15,9 +15,9 @@ use crate::administrator::{self, Administrator, CallError};
 pub struct Roster {
     pub(super) facts: Facts,
     /// The members that accept control requests, by server ID.
-    pub(super) contacts: BTreeMap<i64, (administrator::Member, MembershipState)>,
+    pub(super) contacts: BTreeMap<i64, (administrator::MemberEndpoint, MembershipState)>,
     /// Why the other members do not.
-    pub(super) failures: Vec<(administrator::Member, CallError)>,
+    pub(super) failures: Vec<(administrator::MemberEndpoint, CallError)>,
     states: BTreeMap<i64, &'static str>,
     /// The members' client addresses, each with whether the member serves there.
     pub addresses: Vec<(String, bool)>,

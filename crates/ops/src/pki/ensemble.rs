@@ -14,7 +14,7 @@ pub const CLIENT_PORT: u16 = 2281;
 const PORTS: [u16; 2] = [2888, 3888];
 
 /// One member: its host, and the file with its key.
-pub(super) struct Member<'a> {
+pub(super) struct MemberKeyFile<'a> {
     pub(super) host: &'a str,
     pub(super) keys: String,
 }
@@ -22,12 +22,12 @@ pub(super) struct Member<'a> {
 /// A new ensemble: `1.cfg`, `2.cfg` and so on, each with a data directory.
 pub(super) struct Ensemble<'a> {
     directory: PrivateDirectory,
-    members: Vec<Member<'a>>,
+    members: Vec<MemberKeyFile<'a>>,
 }
 
 impl<'a> Ensemble<'a> {
     /// Checks that none of the files exists.
-    pub(super) fn new(path: &Path, members: Vec<Member<'a>>) -> Result<Ensemble<'a>> {
+    pub(super) fn new(path: &Path, members: Vec<MemberKeyFile<'a>>) -> Result<Ensemble<'a>> {
         let directory = PrivateDirectory::open(path)?;
         for (number, member) in (1..).zip(&members) {
             if member.host.contains('*') {

@@ -2,7 +2,7 @@
 
 use crate::pki::ca::{CertificateAuthority, CertificateSubject, IssuedCertificate, KeyKind};
 use crate::pki::directory::PrivateDirectory;
-use crate::pki::ensemble::{Ensemble, Member};
+use crate::pki::ensemble::{Ensemble, MemberKeyFile};
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -67,7 +67,7 @@ pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
     }
     let files: Vec<String> = holders.iter().map(|holder| file_name(holder)).collect();
     check_conflicts(&directory, &files, request.renew)?;
-    let member = |holder| Member {
+    let member = |holder| MemberKeyFile {
         host: CertificateSubject::name(holder),
         keys: path_of(&directory, &format!("{}.pem", file_name(holder))),
     };

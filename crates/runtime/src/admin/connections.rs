@@ -7,7 +7,7 @@ use crate::state::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
-use zooid_node::link::{NO_OPERATION, SESSION_OPENED};
+use zooid_node::handle::{NO_OPERATION, SESSION_OPENED};
 use zooid_node::{ClockReading, ConnHandle};
 use zooid_proto::OpCode;
 
@@ -22,11 +22,13 @@ pub fn matching(
     with_sessions: bool,
     which: impl Fn(&ConnHandle) -> bool,
 ) -> Vec<Value> {
-    let links = sorted(ask.server).into_iter().filter(|link| which(link));
-    let shown = links.map(|link| {
-        let mut shown = counters(&link, ask);
-        if with_sessions && number(&link.counters.session) != 0 {
-            add_session(&link, &mut shown);
+    let handles = sorted(ask.server)
+        .into_iter()
+        .filter(|handle| which(handle));
+    let shown = handles.map(|handle| {
+        let mut shown = counters(&handle, ask);
+        if with_sessions && number(&handle.counters.session) != 0 {
+            add_session(&handle, &mut shown);
         }
         shown.into()
     });
@@ -34,36 +36,36 @@ pub fn matching(
 }
 
 fn sorted(server: &Server) -> Vec<Arc<ConnHandle>> {
-    let mut links: Vec<_> = server.shared.links.read().values().cloned().collect();
-    links.sort_unstable_by_key(|link| link.id);
-    links
+    let mut handles: Vec<_> = server.shared.handles.read().values().cloned().collect();
+    handles.sort_unstable_by_key(|handle| handle.id);
+    handles
 }
 
 /// Returns a connection's session ID, or 0 if it has no session yet.
-pub fn session(link: &ConnHandle) -> Value {
-    number(&link.counters.session).into()
+pub fn session(handle: &ConnHandle) -> Value {
+    number(&handle.counters.session).into()
 }
 
-fn counters(link: &ConnHandle, ask: &CommandContext<'_>) -> Fields {
-    let c = &link.counters;
+fn counters(handle: &ConnHandle, ask: &CommandContext<'_>) -> Fields {
+    let c = &handle.counters;
     fields! {
-        "remote_socket_address": link.peer,
+        "remote_socket_address": handle.peer,
         // Java reports its selector's interest set: 1 for a connection that is being read, and 0
         // for the caller's, which has left the selector.
-        "interest_ops": i32::from(Some(link.id) != ask.conn),
+        "interest_ops": i32::from(Some(handle.id) != ask.conn),
         "outstanding_requests": c.outstanding.load(Ordering::Relaxed),
         "packets_received": c.received.load(Ordering::Relaxed),
         "packets_sent": c.sent.load(Ordering::Relaxed),
     }
 }
 
-fn add_session(link: &ConnHandle, out: &mut Fields) {
-    let c = &link.counters;
+fn add_session(handle: &ConnHandle, out: &mut Fields) {
+    let c = &handle.counters;
     let min = number(&c.min_latency_ms);
     let (sum, count) = (number(&c.latency_sum_ms), number(&c.latency_count));
-    out.add("session_id", session(link));
+    out.add("session_id", session(handle));
     out.add("last_operation", operation(&c.last_op));
-    out.add("established", link.since_ms);
+    out.add("established", handle.since_ms);
     out.add("session_timeout", c.timeout_ms.load(Ordering::Relaxed));
     out.add("last_cxid", number(&c.last_xid));
     out.add("last_zxid", number(&c.last_zxid));
@@ -189,15 +191,15 @@ fn connections(ask: &CommandContext<'_>) -> Value {
     let step_ms = i64::try_from(server.config().sessionless_timeout_ms).unwrap_or(i64::MAX);
     let to_mono = ask.now.mono_ms - ask.now.wall_ms;
     let mut sets = ExpiryBuckets::new();
-    for link in sorted(server) {
-        let session = number(&link.counters.session);
+    for handle in sorted(server) {
+        let session = number(&handle.counters.session);
         let end = match server.shared.sessions.get(session) {
             Some(session) => session.expires_at_ms(),
-            None => (link.since_ms + to_mono).saturating_add(step_ms),
+            None => (handle.since_ms + to_mono).saturating_add(step_ms),
         };
         let steps = end.div_euclid(step_ms.max(1)).saturating_add(1);
         let set = sets.entry(steps.saturating_mul(step_ms)).or_default();
-        let shown = fields! { "remote_socket_address": link.peer, "session_id": session };
+        let shown = fields! { "remote_socket_address": handle.peer, "session_id": session };
         set.push(shown.into());
     }
     by_time(sets, ask.now)

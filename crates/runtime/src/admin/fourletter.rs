@@ -21,18 +21,23 @@ const MAX_LISTED_PATH_BYTES: usize = 64 << 20;
 
 /// Returns the response to a word, given the bytes that followed it in the same segment. The
 /// connection closes after the response, or immediately if it is empty.
-pub fn answer(server: &Arc<Server>, link: &Arc<ConnHandle>, word: [u8; 4], rest: &[u8]) -> Vec<u8> {
+pub fn answer(
+    server: &Arc<Server>,
+    handle: &Arc<ConnHandle>,
+    word: [u8; 4],
+    rest: &[u8],
+) -> Vec<u8> {
     let stats = &server.shared.stats;
-    stats.received(link.id, 1, 4);
-    link.counters.received.fetch_add(1, Ordering::Relaxed);
+    stats.received(handle.id, 1, 4);
+    handle.counters.received.fetch_add(1, Ordering::Relaxed);
     let name = match word {
         TELNET_CLOSE => "telnet close",
         _ => std::str::from_utf8(&word).unwrap_or_default(),
     };
-    tracing::debug!(word = name, peer = %link.peer, "four-letter word");
+    tracing::debug!(word = name, peer = %handle.peer, "four-letter word");
     let ask = CommandContext {
         server,
-        conn: Some(link.id),
+        conn: Some(handle.id),
         is_for_administrator: false,
         argument: rest,
         now: server.clock.now(),
@@ -43,8 +48,8 @@ pub fn answer(server: &Arc<Server>, link: &Arc<ConnHandle>, word: [u8; 4], rest:
     };
     let text = text.unwrap_or_default();
     let packets = text.chars().count().div_ceil(PACKET_CHARS) as u64;
-    stats.sent(link.id, packets);
-    link.counters.sent.fetch_add(packets, Ordering::Relaxed);
+    stats.sent(handle.id, packets);
+    handle.counters.sent.fetch_add(packets, Ordering::Relaxed);
     text.into_bytes()
 }
 

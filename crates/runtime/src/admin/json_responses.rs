@@ -40,8 +40,8 @@ pub(in crate::admin) fn configuration(all: &Fields) -> Fields {
 /// Lists connections grouped by port.
 pub(in crate::admin) fn connections(ask: &CommandContext<'_>, with_sessions: bool) -> Fields {
     let at = |secure: bool| {
-        connections::matching(ask, with_sessions, |link: &ConnHandle| {
-            link.is_secure == secure
+        connections::matching(ask, with_sessions, |handle: &ConnHandle| {
+            handle.is_secure == secure
         })
     };
     fields! { "connections": at(false), "secure_connections": at(true) }

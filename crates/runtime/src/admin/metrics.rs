@@ -229,7 +229,7 @@ metrics! {
     Gauge max_latency, |at| some(at.totals.latency_max_ms), "Maximum request latency, ms.";
     Gauge packets_received, |at| some(at.totals.received), "Packets received.";
     Gauge packets_sent, |at| some(at.totals.sent), "Packets sent.";
-    Gauge num_alive_connections, |at| some(at.server.shared.links.read().len()), "Open client connections.";
+    Gauge num_alive_connections, |at| some(at.server.shared.handles.read().len()), "Open client connections.";
     Gauge outstanding_requests, |at| some(at.server.shared.outstanding.load(Ordering::Relaxed)), "Requests in the pipeline.";
     Gauge uptime, |at| some(at.now.mono_ms - at.server.started.mono_ms), "Time since the server began to serve, ms.";
     Gauge znode_count, |at| some(at.server.shared.tree.read().node_count()), "Nodes; the root counts twice.";

@@ -62,7 +62,7 @@ pub(super) fn server_stats(ask: &CommandContext<'_>) -> Fields {
             "avg_latency": java::rounded_to_4(totals.latency_avg_ms()),
             "max_latency": totals.latency_max_ms,
             "min_latency": totals.latency_min_ms,
-            "num_alive_client_connections": shared.links.read().len(),
+            "num_alive_client_connections": shared.handles.read().len(),
         },
     };
     if mode == "leader" {
@@ -101,8 +101,8 @@ pub(super) fn stats(ask: &CommandContext<'_>) -> Fields {
 }
 
 pub(super) fn reset_connections(ask: &CommandContext<'_>) -> Fields {
-    for link in ask.server.shared.links.read().values() {
-        link.counters.reset();
+    for handle in ask.server.shared.handles.read().values() {
+        handle.counters.reset();
     }
     Fields::default()
 }
@@ -224,11 +224,11 @@ pub(super) fn watches_by_session(ask: &CommandContext<'_>) -> Fields {
     let mut watched = Vec::new();
     {
         let watches = shared.watches.lock();
-        let links = shared.links.read();
+        let handles = shared.handles.read();
         for (conn, paths) in watches.by_connection() {
-            if let Some(link) = links.get(&conn) {
+            if let Some(handle) = handles.get(&conn) {
                 let paths: Vec<String> = paths.into_iter().map(str::to_owned).collect();
-                watched.push((connections::session(link), paths));
+                watched.push((connections::session(handle), paths));
             }
         }
     }
@@ -246,10 +246,10 @@ pub(super) fn watches_by_path(ask: &CommandContext<'_>) -> Fields {
     let mut watched = Vec::new();
     {
         let watches = shared.watches.lock();
-        let links = shared.links.read();
+        let handles = shared.handles.read();
         for (path, conns) in watches.by_path() {
-            let links = conns.iter().filter_map(|conn| links.get(conn));
-            let sessions: Vec<Value> = links.map(|link| connections::session(link)).collect();
+            let handles = conns.iter().filter_map(|conn| handles.get(conn));
+            let sessions: Vec<Value> = handles.map(|handle| connections::session(handle)).collect();
             watched.push((path.to_owned(), sessions));
         }
     }

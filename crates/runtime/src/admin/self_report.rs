@@ -33,7 +33,7 @@ pub(super) fn observe(server: &Server, address: String) -> Observation {
         // Separate statements, so that no two locks are held at once.
         let mut report = ServerReport::new(kind, version, member::mode(server), zxid);
         report.nodes = shared.tree.read().node_count() as u64;
-        report.connections = shared.links.read().len() as u64;
+        report.connections = shared.handles.read().len() as u64;
         report.outstanding = Some(shared.outstanding.load(Relaxed) as i64);
         report.mismatches = Some(shared.digest_mismatches.load(Relaxed) as i64);
         (report.server_id, report.role_since_ms) = (id, Some(member::since_ms(server)));

@@ -12,10 +12,10 @@ pub fn shed_connections(server: &Server, percentage: u8) -> usize {
     disconnect(
         server,
         "an administrator shed connections (shed_connections)",
-        |links| {
+        |handles| {
             let random = RandomState::new();
-            links.sort_by_cached_key(|link| random.hash_one(link.id));
-            links.truncate((links.len() * usize::from(percentage) + 50) / 100);
+            handles.sort_by_cached_key(|handle| random.hash_one(handle.id));
+            handles.truncate((handles.len() * usize::from(percentage) + 50) / 100);
         },
     )
 }
@@ -27,12 +27,12 @@ pub(crate) fn disconnect(
     reason: &'static str,
     select: impl FnOnce(&mut Vec<Arc<ConnHandle>>),
 ) -> usize {
-    let mut links: Vec<_> = server.shared.links.read().values().cloned().collect();
-    links.retain(|link| link.has_socket());
-    select(&mut links);
-    for link in &links {
-        link.set_close_cause(CloseCause::server(reason));
-        link.disconnect();
+    let mut handles: Vec<_> = server.shared.handles.read().values().cloned().collect();
+    handles.retain(|handle| handle.has_socket());
+    select(&mut handles);
+    for handle in &handles {
+        handle.set_close_cause(CloseCause::server(reason));
+        handle.disconnect();
     }
-    links.len()
+    handles.len()
 }

@@ -21,7 +21,7 @@ pub fn listen(server: Arc<Server>) -> std::io::Result<()> {
 fn log(server: &Server) {
     let shared = &server.shared;
     let tree = shared.tree.try_read();
-    let links = shared.links.try_read();
+    let handles = shared.handles.try_read();
     tracing::info!(
         mode = member::mode(server),
         serving = shared.is_serving(),
@@ -29,7 +29,7 @@ fn log(server: &Server) {
             .as_ref()
             .map(|tree| format!("0x{:x}", tree.last_processed_zxid())),
         nodes = tree.as_ref().map(|tree| tree.node_count()),
-        connections = links.map(|links| links.len()),
+        connections = handles.map(|handles| handles.len()),
         outstanding = shared.outstanding.load(Relaxed),
         "SIGQUIT: state"
     );

@@ -28,33 +28,33 @@ impl ConnWaker for NoopWake {
 fn connect(server: &Server, port: u16) -> Arc<ConnHandle> {
     let shared = &server.shared;
     let peer = ([127, 0, 0, 1], port).into();
-    let link = Arc::new(ConnHandle::new(
+    let handle = Arc::new(ConnHandle::new(
         shared.next_conn(),
         peer,
         1_795_238_425_736,
         Box::new(NoopWake),
     ));
-    shared.links.write().insert(link.id, link.clone());
-    link
+    shared.handles.write().insert(handle.id, handle.clone());
+    handle
 }
 
 fn connect_with_session(server: &Server, port: u16, session: i64) -> Arc<ConnHandle> {
-    let link = connect(server, port);
-    link.counters.session.store(session, Ordering::Relaxed);
-    link.counters.timeout_ms.store(10_000, Ordering::Relaxed);
-    link
+    let handle = connect(server, port);
+    handle.counters.session.store(session, Ordering::Relaxed);
+    handle.counters.timeout_ms.store(10_000, Ordering::Relaxed);
+    handle
 }
 
 /// Returns the response to a word sent on a new connection from port 9.
 fn ask(server: &Arc<Server>, word: &str) -> String {
-    let link = connect(server, 9);
+    let handle = connect(server, 9);
     let answer = answer(
         server,
-        &link,
+        &handle,
         word.as_bytes().try_into().unwrap(),
         b"\r\nmore",
     );
-    server.shared.links.write().remove(&link.id);
+    server.shared.handles.write().remove(&handle.id);
     String::from_utf8(answer).unwrap()
 }
 
@@ -62,7 +62,7 @@ fn ask(server: &Arc<Server>, word: &str) -> String {
 #[test]
 fn answers_have_the_names_and_types_of_java() {
     let server = server(&["*"]);
-    let link = connect_with_session(&server, 52166, 7);
+    let handle = connect_with_session(&server, 52166, 7);
     let now = server.clock.now();
     let ask = CommandContext {
         server: &server,
@@ -87,7 +87,7 @@ fn answers_have_the_names_and_types_of_java() {
         panic!("connections are a list");
     };
     let shown = &connections[0];
-    assert_eq!(shown["remote_socket_address"], Value::Address(link.peer));
+    assert_eq!(shown["remote_socket_address"], Value::Address(handle.peer));
     assert_eq!(shown["session_id"], Value::Int(7));
     assert_eq!(shown["interest_ops"], Value::Int(1));
     assert_eq!(answer("mntr")["znode_count"], Value::Int(5));
@@ -134,14 +134,14 @@ fn a_wildcard_does_not_enable_the_words_that_change_the_server() {
 #[test]
 fn the_end_of_a_telnet_is_refused_or_not_answered() {
     let refusing = server(&["srvr"]);
-    let link = connect(&refusing, 9);
+    let handle = connect(&refusing, 9);
     assert_eq!(
-        answer(&refusing, &link, [0xFF, 0xF4, 0xFF, 0xFD], b""),
+        answer(&refusing, &handle, [0xFF, 0xF4, 0xFF, 0xFD], b""),
         b"telnet close is not executed because it is not in the whitelist.\n"
     );
     let open = server(&["*"]);
-    let link = connect(&open, 9);
-    assert!(answer(&open, &link, [0xFF, 0xF4, 0xFF, 0xFD], b"").is_empty());
+    let handle = connect(&open, 9);
+    assert!(answer(&open, &handle, [0xFF, 0xF4, 0xFF, 0xFD], b"").is_empty());
 }
 
 #[test]
@@ -164,19 +164,19 @@ fn a_server_that_does_not_serve_says_so_where_java_does() {
 #[test]
 fn srvr_names_the_implementation_on_request() {
     let server = server(&["srvr"]);
-    let link = connect(&server, 9);
-    let own = answer(&server, &link, *b"srvr", b" zooid\n");
+    let handle = connect(&server, 9);
+    let own = answer(&server, &handle, *b"srvr", b" zooid\n");
     let own = String::from_utf8(own).unwrap();
     let last = format!("Digest mismatches: 0\nZooid version: {}\n", crate::VERSION);
     assert!(own.starts_with(VERSION) && own.ends_with(&last), "{own}");
     assert!(!ask(&server, "srvr").contains("Zooid"));
     for (rest, tells) in [(" ", true), (" zo", true), ("\n", false), (" \n", false)] {
-        let told = answer(&server, &link, *b"srvr", rest.as_bytes());
+        let told = answer(&server, &handle, *b"srvr", rest.as_bytes());
         assert_eq!(told.ends_with(last.as_bytes()), tells, "{rest:?}");
     }
     // The response is still available without a quorum.
     server.shared.stop_serving();
-    let own = answer(&server, &link, *b"srvr", b" zooid\n");
+    let own = answer(&server, &handle, *b"srvr", b" zooid\n");
     let own = String::from_utf8(own).unwrap();
     assert!(own.contains("requests\nZxid: 0x0\n"), "{own}");
 }
@@ -205,12 +205,12 @@ fn srvr_shows_counters_in_java_notation() {
 #[test]
 fn cons_shows_a_connection_with_all_its_fields() {
     let server = server(&["*"]);
-    let link = connect_with_session(&server, 52166, 0x0300_001e_725f_0000);
+    let handle = connect_with_session(&server, 52166, 0x0300_001e_725f_0000);
     let fresh = " /127.0.0.1:52166[1](queued=0,recved=0,sent=0,sid=0x300001e725f0000,lop=null,\
                  est=1795238425736,to=10000,lcxid=0x0,lzxid=0x0,lresp=0,llat=0,minlat=0,avglat=0,\
                  maxlat=0)\n /127.0.0.1:9[0](queued=0,recved=1,sent=0)\n\n";
     assert_eq!(ask(&server, "cons"), fresh);
-    let c = &link.counters;
+    let c = &handle.counters;
     c.last_op
         .store(OpCode::GetChildren2.code(), Ordering::Relaxed);
     c.last_xid.store(0x43, Ordering::Relaxed);
@@ -261,14 +261,14 @@ fn listings_show_only_the_paths_that_anyone_may_find() {
             Acl::new(perms::ALL, "digest", "ann:x"),
             false,
         );
-        let link = connect_with_session(&server, 1, 7);
+        let handle = connect_with_session(&server, 1, 7);
         for path in ["/private/a", "/private/b", "/public"] {
             create(&server, path, Acl::new(perms::ALL, "world", "anyone"), true);
             server
                 .shared
                 .watches
                 .lock()
-                .add(link.id, path, Mode::StdData);
+                .add(handle.id, path, Mode::StdData);
         }
         let paths = |word| {
             let answer = ask(&server, word);
@@ -297,12 +297,12 @@ fn watches_are_listed_by_session_and_by_path() {
         Acl::new(perms::ALL, "world", "anyone"),
         false,
     );
-    let link = connect_with_session(&server, 1, 0x0300_001e_725f_0000);
+    let handle = connect_with_session(&server, 1, 0x0300_001e_725f_0000);
     {
         let mut watches = server.shared.watches.lock();
-        watches.add(link.id, "/app/cfg", Mode::StdData);
-        watches.add(link.id, "/app", Mode::Recursive);
-        watches.add(link.id, "/children", Mode::StdChild);
+        watches.add(handle.id, "/app/cfg", Mode::StdData);
+        watches.add(handle.id, "/app", Mode::Recursive);
+        watches.add(handle.id, "/children", Mode::StdChild);
     }
     let wchs = "1 connections watching 2 paths\nTotal watches:2\n";
     assert_eq!(ask(&server, "wchs"), wchs);
@@ -322,9 +322,9 @@ fn a_listing_of_more_than_64_mib_is_refused() {
     let path = format!("/{}", "p".repeat(1 << 20));
     let _links: Vec<_> = (1..=64)
         .map(|id| {
-            let link = connect_with_session(&server, id, id.into());
-            (server.shared.watches.lock()).add(link.id, &path, Mode::StdData);
-            link
+            let handle = connect_with_session(&server, id, id.into());
+            (server.shared.watches.lock()).add(handle.id, &path, Mode::StdData);
+            handle
         })
         .collect();
     let answer = ask(&server, "wchc");
@@ -336,9 +336,9 @@ fn a_listing_of_more_than_64_mib_is_refused() {
 fn dump_groups_sessions_and_connections_by_expiry() {
     let server = server(&["*"]);
     let now = server.clock.now();
-    let link = connect(&server, 52166);
-    let session = server.shared.sessions.create(10_000, &link, now);
-    link.counters.session.store(session.id, Ordering::Relaxed);
+    let handle = connect(&server, 52166);
+    let session = server.shared.sessions.create(10_000, &handle, now);
+    handle.counters.session.store(session.id, Ordering::Relaxed);
     let dump = ask(&server, "dump");
     let lines: Vec<_> = dump.lines().collect();
     assert_eq!(
@@ -428,8 +428,8 @@ fn mntr_is_one_name_and_one_value_in_a_line() {
 fn the_trace_mask_is_set_and_shown() {
     let server = server(&["*"]);
     assert_eq!(ask(&server, "gtmk"), "306");
-    let link = connect(&server, 9);
-    let set = |rest: &[u8]| answer(&server, &link, *b"stmk", rest);
+    let handle = connect(&server, 9);
+    let set = |rest: &[u8]| answer(&server, &handle, *b"stmk", rest);
     assert_eq!(set(&(-2_i64).to_be_bytes()), b"-2");
     assert_eq!(ask(&server, "gtmk"), "-2");
     assert!(set(&[0; 7]).is_empty());

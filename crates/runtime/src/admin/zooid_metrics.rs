@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use zooid_health::AccessReport;
 use zooid_node::Demand;
 use zooid_node::hottest::{Access, Hotspot, HotspotReport};
-use zooid_node::limits::has_unenforced_quota;
+use zooid_node::limit_rules::has_unenforced_quota;
 use zooid_node::operations::Traffic;
 use zooid_node::stages::Stage;
 
@@ -162,7 +162,7 @@ fn stages(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 
 fn memory(at: &MetricsSnapshot<'_>, value: fn((i64, i64)) -> i64) -> Vec<Sample> {
     let kinds = ["replies", "requests"].into_iter();
-    let sums = kinds.zip(at.server.room.sums());
+    let sums = kinds.zip(at.server.memory_budget.sums());
     let sample =
         |(kind, sum)| Sample::new("", vec![("kind", Cow::Borrowed(kind))], value(sum) as f64);
     sums.map(sample).collect()
@@ -288,9 +288,10 @@ fn connections_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
 
 fn addresses_at_limit(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let mut counts = HashMap::<_, u32>::new();
-    for link in at.server.shared.links.read().values() {
-        *counts.entry((link.peer.ip(), link.is_secure)).or_default() +=
-            u32::from(link.has_socket());
+    for handle in at.server.shared.handles.read().values() {
+        *counts
+            .entry((handle.peer.ip(), handle.is_secure))
+            .or_default() += u32::from(handle.has_socket());
     }
     let limit = at
         .server
@@ -318,15 +319,15 @@ fn watches(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
         let watches = shared.watches.lock();
         place = watches.busiest(from, shown, &mut most);
     }
-    let links = shared.links.read();
+    let handles = shared.handles.read();
     let samples = most.into_iter().filter_map(|(conn, count)| {
-        let link = links.get(&conn)?;
+        let handle = handles.get(&conn)?;
         let labels: Labels = vec![
             (
                 "session",
-                format!("0x{:x}", connections::session(link)).into(),
+                format!("0x{:x}", connections::session(handle)).into(),
             ),
-            ("client", link.peer.to_string().into()),
+            ("client", handle.peer.to_string().into()),
         ];
         Some(Sample::new("", labels, count as f64))
     });

@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 use zooid_backup::{BackupError, LogSegment, last_logged_before};
 use zooid_node::feed::{CommitFeedReader, Event};
-use zooid_node::link::ConnWaker;
+use zooid_node::handle::ConnWaker;
 use zooid_proto::zxid::counter;
 use zooid_store::tail::LogPosition;
 use zooid_store::{FileSystem, OsFileSystem};

@@ -172,15 +172,15 @@ async fn move_port(
     let listener = match to {
         Some(to) => rebind(old, &to, server.config().client_port_listen_backlog).await,
         None => {
-            let links = server.shared.links.read();
-            let on_port = links
+            let handles = server.shared.handles.read();
+            let on_port = handles
                 .values()
-                .filter(|link| link.has_socket() && link.is_secure == is_secure);
-            for link in on_port {
-                link.set_close_cause(CloseCause::server(
+                .filter(|handle| handle.has_socket() && handle.is_secure == is_secure);
+            for handle in on_port {
+                handle.set_close_cause(CloseCause::server(
                     "the membership no longer lists its client port",
                 ));
-                link.disconnect();
+                handle.disconnect();
             }
             tracing::info!(
                 tls = is_secure,
@@ -253,28 +253,28 @@ async fn serve(
     let shared = &server.shared;
     let now = server.clock.now();
     let wake = Box::new(NotifyTask(notify.clone()));
-    let link = ConnHandle::new(shared.next_conn(), peer, now.wall_ms, wake);
-    link.add_identities(certified(&shared.settings(), wire.identities()));
-    let link = link
+    let handle = ConnHandle::new(shared.next_conn(), peer, now.wall_ms, wake);
+    handle.add_identities(certified(&shared.settings(), wire.identities()));
+    let handle = handle
         .with_socket()
         .at_secure_port(door == PortSecurity::Secure);
-    let link = link.with_memory_budget(shared.waiting_room.clone());
-    let link = Arc::new(link.with_account(admission.account()));
+    let handle = handle.with_memory_budget(shared.output_budget.clone());
+    let handle = Arc::new(handle.with_account(admission.account()));
     // Registered before the first request is read, so the core can deliver events to this
     // connection and close it when the term ends.
-    shared.links.write().insert(link.id, link.clone());
-    let mut conn = Conn::new(shared.clone(), link);
+    shared.handles.write().insert(handle.id, handle.clone());
+    let mut conn = Conn::new(shared.clone(), handle);
     conn.set_local(is_local);
     conn.set_reserved(matches!(admission, Admission::Reserved { .. }));
     let mut flow = ConnFlow::new(conn, admission.handshake_timeout_ms(server), now);
     let around = ConnectionContext {
         server,
-        budget: &server.room,
+        budget: &server.memory_budget,
         notify: &notify,
     };
     let ended = drive(&mut flow, &mut wire, &around).await;
     record_end(flow.conn(), server, &ended);
-    let watch_bytes = shared.watches.lock().bytes_of(flow.conn().link().id);
+    let watch_bytes = shared.watches.lock().bytes_of(flow.conn().handle().id);
     while flow.conn().close_slice() {
         tokio::task::yield_now().await;
     }
@@ -308,7 +308,7 @@ async fn serve(
             }
         }
         Ok(DisconnectReason::Closing(closing, first)) => {
-            report(flow.conn().link(), server, &closing, &first);
+            report(flow.conn().handle(), server, &closing, &first);
             if matches!(closing, CloseReason::NotServing | CloseReason::ReadOnly) {
                 let closed = &shared.stats.events.closed_not_serving;
                 closed.fetch_add(1, Ordering::Relaxed);
@@ -341,7 +341,7 @@ fn record_end(conn: &Conn, server: &Server, ended: &io::Result<DisconnectReason>
         _ => None,
     };
     if let Some(reason) = reason {
-        conn.link()
+        conn.handle()
             .set_close_cause(CloseCause::Server(reason.into()));
     }
     let closing = match ended {
@@ -395,7 +395,7 @@ async fn drive(
         // Taken out, not borrowed: the task may await with it and resume on another thread.
         let mut output = OUTPUT.take();
         let progress = flow.handle_input(&input, now, &mut output, &mut submit);
-        progress.woken.iter().for_each(|link| link.wake());
+        progress.woken.iter().for_each(|handle| handle.wake());
         // Submitted before any output is sent, so a slow reader does not delay these writes. One
         // channel and one sending task keep them in request order.
         server.submit(&mut submit);
@@ -411,7 +411,7 @@ async fn drive(
         if !output.is_empty() {
             let closing = matches!(&progress.next, DriverAction::Close(_));
             let stats = &server.shared.stats;
-            stats.sent_bytes(conn.link().id, output.len(), progress.event_bytes);
+            stats.sent_bytes(conn.handle().id, output.len(), progress.event_bytes);
             format.encode(&mut output);
             if output.capacity() > MAX_IDLE_BUFFER_BYTES.max(output.len() / 4 * 5) {
                 // A slow client may pin this buffer for a long time.
@@ -462,7 +462,7 @@ async fn drive(
                         let expired = &server.shared.stats.events.sessionless_expired;
                         expired.fetch_add(1, Ordering::Relaxed);
                         let cause = CloseCause::server("the handshake was not completed in time");
-                        flow.conn().link().set_close_cause(cause);
+                        flow.conn().handle().set_close_cause(cause);
                         return Ok(DisconnectReason::Closed);
                     }
                 }
@@ -489,7 +489,7 @@ async fn drive(
             FlowAction::Verify(request) => match logins::verify_credentials(*request).await {
                 Ok(result) => flow.conn().set_auth_result(result),
                 Err(why) => {
-                    let closing = CloseReason::Unproved { why };
+                    let closing = CloseReason::Unauthenticated { why };
                     return Ok(DisconnectReason::Closing(closing, Vec::new()));
                 }
             },
@@ -497,7 +497,7 @@ async fn drive(
             FlowAction::Word(word) => {
                 server.await_current_status().await;
                 let answer =
-                    admin::fourletter::answer(server, flow.conn().link(), word, &input[4..]);
+                    admin::fourletter::answer(server, flow.conn().handle(), word, &input[4..]);
                 send(wire, &answer, flow, around, &mut share, true).await?;
                 return Ok(DisconnectReason::Closed);
             }
@@ -597,7 +597,7 @@ async fn send(
             },
             () = notify.notified() => {
                 woken = true;
-                if flow.conn().link().ends_now() {
+                if flow.conn().handle().ends_now() {
                     break;
                 }
             }
@@ -607,7 +607,7 @@ async fn send(
             () = held.evicted(&pace) => return Ok(Some(DisconnectReason::Slow(TAKES))),
             () = tokio::time::sleep_until(pace.end(budget)) => {
                 // Events queued after this output count toward the client's memory.
-                if held.is_read_too_slowly(&mut pace, flow.conn().link().waiting()) {
+                if held.is_read_too_slowly(&mut pace, flow.conn().handle().waiting()) {
                     return Ok(Some(DisconnectReason::Slow(TAKES)));
                 }
                 if share.blocks_others() {
@@ -623,13 +623,13 @@ async fn send(
     Ok(None)
 }
 
-fn report(link: &ConnHandle, server: &Server, closing: &CloseReason, first: &[u8]) {
-    let peer = link.peer;
+fn report(handle: &ConnHandle, server: &Server, closing: &CloseReason, first: &[u8]) {
+    let peer = handle.peer;
     let settings = server.shared.settings();
     match closing {
         CloseReason::Flush | CloseReason::Now => {}
         // Rate-limited, because a client that guesses passwords retries immediately.
-        CloseReason::Unproved { why } => {
+        CloseReason::Unauthenticated { why } => {
             let why = format!("authentication failed: {why}");
             server.handshakes.log_closed(peer, &why);
         }
@@ -674,7 +674,7 @@ fn report(link: &ConnHandle, server: &Server, closing: &CloseReason, first: &[u8
              directory replaced?"
         ),
         CloseReason::Overflow => {
-            let reached = link.exceeded_limit();
+            let reached = handle.exceeded_limit();
             let key = reached.map_or("waitingBytes.all", |reached| reached.key);
             tracing::warn!(
                 %peer,

@@ -8,7 +8,7 @@ use tokio::net::TcpSocket;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 use zooid_node::Submission;
-use zooid_node::link::{CompletedRequest, SESSION_OPENED};
+use zooid_node::handle::{CompletedRequest, SESSION_OPENED};
 use zooid_node::sessions::Session;
 use zooid_proto::OpCode;
 use zooid_proto::client::xid;
@@ -28,7 +28,7 @@ struct ServerFixture {
 /// A client with a session and a small receive buffer.
 struct Client {
     socket: TcpStream,
-    link: Arc<ConnHandle>,
+    handle: Arc<ConnHandle>,
     session: Arc<Session>,
 }
 
@@ -94,18 +94,18 @@ impl ServerFixture {
     /// Answers the connect request that was sent on `socket`. Returns the client and the response.
     async fn open_session(&mut self, socket: TcpStream) -> (Client, Vec<u8>) {
         self.submitted().await;
-        let links = self.server.shared.links.read().clone();
-        let is_own = |link: &Arc<ConnHandle>| link.peer == socket.local_addr().unwrap();
-        let link = links.into_values().find(is_own).unwrap();
+        let handles = self.server.shared.handles.read().clone();
+        let is_own = |handle: &Arc<ConnHandle>| handle.peer == socket.local_addr().unwrap();
+        let handle = handles.into_values().find(is_own).unwrap();
         let now = self.server.clock.now();
-        let session = self.server.shared.sessions.create(6000, &link, now);
-        if link.post(|mailbox| mailbox.established = Some(session.clone())) {
-            link.wake();
+        let session = self.server.shared.sessions.create(6000, &handle, now);
+        if handle.post(|mailbox| mailbox.established = Some(session.clone())) {
+            handle.wake();
         }
-        answer(&link, SESSION_OPENED);
+        answer(&handle, SESSION_OPENED);
         let mut client = Client {
             socket,
-            link,
+            handle,
             session,
         };
         let response = client.frame().await;
@@ -115,11 +115,11 @@ impl ServerFixture {
     /// Sends events to a client that does not read, until its connection blocks. The unsent
     /// remainder is too small to get it disconnected.
     async fn fill(&self, client: &Client) {
-        let used = || self.server.room.sums()[0].0;
+        let used = || self.server.memory_budget.sums()[0].0;
         let before = used();
         while used() == before {
             client.post(&[0; 1000]);
-            while client.link.waiting() > 0 {
+            while client.handle.waiting() > 0 {
                 yield_now().await;
             }
         }
@@ -155,10 +155,10 @@ impl Client {
 
     fn post(&self, frames: &[u8]) {
         if self
-            .link
+            .handle
             .post(|mailbox| mailbox.frames.extend_from_slice(frames))
         {
-            self.link.wake();
+            self.handle.wake();
         }
     }
 }
@@ -168,7 +168,7 @@ fn text(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Completes the oldest unanswered request, as the core would.
-fn answer(link: &ConnHandle, op: i32) {
+fn answer(handle: &ConnHandle, op: i32) {
     let answered = CompletedRequest {
         op,
         xid: 1,
@@ -177,8 +177,8 @@ fn answer(link: &ConnHandle, op: i32) {
         bytes: 0,
         is_measured: false,
     };
-    if link.post(|mailbox| mailbox.answered.push(answered)) {
-        link.wake();
+    if handle.post(|mailbox| mailbox.answered.push(answered)) {
+        handle.wake();
     }
 }
 
@@ -186,7 +186,7 @@ fn answer(link: &ConnHandle, op: i32) {
 async fn a_stalled_client_does_not_block_large_replies() {
     let mut tested = ServerFixture::new().await;
     let mut still = tested.connect().await;
-    let room = &tested.server.room;
+    let room = &tested.server.memory_budget;
     let others = room.hold(room.sums()[0].1 as usize + 1);
     still.get().await;
     still.ping().await;
@@ -200,11 +200,15 @@ async fn a_stalled_client_does_not_block_large_replies() {
 async fn a_stalled_client_does_not_block_large_requests() {
     let mut tested = ServerFixture::new().await;
     let mut still = tested.connect().await;
-    let room = &tested.server.room;
+    let room = &tested.server.memory_budget;
     let others = room.for_request(usize::MAX).await;
     let begun = [&1_000_000_i32.to_be_bytes()[..], &[0; 200_000]].concat();
     // A queued connection then looks at its socket every 20 ms, and unread input extends the session.
-    still.link.counters.timeout_ms.store(80, Ordering::Relaxed);
+    still
+        .handle
+        .counters
+        .timeout_ms
+        .store(80, Ordering::Relaxed);
     let sessions = &tested.server.shared.sessions;
     sessions.touch(&still.session, 0, tested.server.clock.now());
     let end = still.session.expires_at_ms();
@@ -230,11 +234,11 @@ async fn a_long_request_counts_until_its_own_answer() {
     let _in_flight = tested.submitted().await;
     client.send(OpCode::SetData, &body(1)).await;
     let _in_flight = tested.submitted().await;
-    let used = || tested.server.room.sums()[1].0;
+    let used = || tested.server.memory_budget.sums()[1].0;
     assert!(used() >= 200_000);
     // The permit is released even if the client has stopped reading.
     tested.fill(&client).await;
-    answer(&client.link, OpCode::SetData.code());
+    answer(&client.handle, OpCode::SetData.code());
     let free = async {
         while used() > 0 {
             yield_now().await;
@@ -248,7 +252,7 @@ async fn a_long_request_counts_until_its_own_answer() {
 async fn the_pings_of_a_queued_client_are_answered_once_and_keep_its_session() {
     let mut tested = ServerFixture::new().await;
     let mut client = tested.connect().await;
-    let room = &tested.server.room;
+    let room = &tested.server.memory_budget;
     let others = room.hold(room.sums()[0].1 as usize + 1);
     client.get().await;
     client.ping().await;

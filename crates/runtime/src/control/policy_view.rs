@@ -145,7 +145,7 @@ impl Operation for DescribePolicy {
 
 /// For each user that still has an old password, the addresses of the connected clients that have logged in with it.
 fn old_password_clients(server: &Server, users: &Lines) -> BTreeMap<String, Vec<String>> {
-    let connections = Vec::from_iter(server.shared.links.read().values().cloned());
+    let connections = Vec::from_iter(server.shared.handles.read().values().cloned());
     let rotating = users.iter().filter(|(_, lines)| has_old_password(lines));
     let clients = rotating.map(|(name, lines)| {
         // A password has one hash for each SASL mechanism, and each hash has an ID. A connection records the ID of its login.

@@ -117,12 +117,12 @@ impl Operation for PreviewSubtreeAcls {
             }
         };
         let change = RuleChange::new(old, &new);
-        let links = Vec::from_iter(shared.links.read().values().cloned());
-        for link in links {
-            let (session, ids) = (link.counters.session.load(Relaxed), link.identities());
+        let handles = Vec::from_iter(shared.handles.read().values().cloned());
+        for handle in handles {
+            let (session, ids) = (handle.counters.session.load(Relaxed), handle.identities());
             if let Some(mut losses) = change.client(&settings, &ids).filter(|_| session != 0) {
-                add_holdings(shared, &link, session, &mut losses).await;
-                report(losses, &ids, link.peer, Some(HexId(session)));
+                add_holdings(shared, &handle, session, &mut losses).await;
+                report(losses, &ids, handle.peer, Some(HexId(session)));
             }
             yield_now().await;
         }
@@ -153,12 +153,12 @@ fn unmatchable(server: &Server, id: &Id<'_>) -> Option<String> {
 /// The client keeps working between two locks, so the counts of a large and busy one are approximate.
 async fn add_holdings(
     shared: &ServerState,
-    link: &ConnHandle,
+    handle: &ConnHandle,
     session: i64,
     losses: &mut ClientLosses<'_>,
 ) {
     let ephemerals = shared.tree.read().ephemeral_count_of(session);
-    let watches = shared.watches.lock().count_of(link.id);
+    let watches = shared.watches.lock().count_of(handle.id);
     for start in (0..ephemerals.max(watches)).step_by(HOLDINGS_PER_LOCK) {
         if start < ephemerals {
             let tree = shared.tree.read();
@@ -168,7 +168,7 @@ async fn add_holdings(
         }
         {
             let watches = shared.watches.lock();
-            let paths = watches.paths_of(link.id, start).take(HOLDINGS_PER_LOCK);
+            let paths = watches.paths_of(handle.id, start).take(HOLDINGS_PER_LOCK);
             paths.for_each(|(path, is_recursive)| match is_recursive {
                 true => losses.add(Holding::RecursiveWatch, path),
                 false => losses.add(Holding::Watch, path),

@@ -95,16 +95,16 @@ impl Operation for ListSessions {
 fn describe(server: &Server, id: i64) -> Option<ListedSession> {
     let shared = &server.shared;
     let session = shared.sessions.get(id)?;
-    let link = session
-        .link()
-        .filter(|link| !link.ends_now() && shared.links.read().contains_key(&link.id));
-    let connection = link.map(|link| ListedConnection {
-        client: link.peer,
-        since_ms: link.since_ms,
-        users: connection_users(&link),
-        requests_per_second: link.requests_per_second(server.clock.now().mono_ms),
-        movable: is_movable(&session, &link),
-        watches: shared.watches.lock().count_of(link.id),
+    let handle = session
+        .handle()
+        .filter(|handle| !handle.ends_now() && shared.handles.read().contains_key(&handle.id));
+    let connection = handle.map(|handle| ListedConnection {
+        client: handle.peer,
+        since_ms: handle.since_ms,
+        users: connection_users(&handle),
+        requests_per_second: handle.requests_per_second(server.clock.now().mono_ms),
+        movable: is_movable(&session, &handle),
+        watches: shared.watches.lock().count_of(handle.id),
     });
     Some(ListedSession {
         session: HexId(id),
@@ -115,9 +115,9 @@ fn describe(server: &Server, id: i64) -> Option<ListedSession> {
 }
 
 /// ClickHouse never resumes a session, and a local session exists on one member only.
-fn is_movable(session: &Session, link: &ConnHandle) -> bool {
-    link.has_socket()
-        && !link.is_keeper_client()
+fn is_movable(session: &Session, handle: &ConnHandle) -> bool {
+    handle.has_socket()
+        && !handle.is_keeper_client()
         && !session.is_local()
         && session.timeout_ms() >= MIN_MOVABLE_TIMEOUT_MS
 }
@@ -178,8 +178,10 @@ impl Operation for DisconnectSessions {
         Ok(disconnect(
             server,
             "an administrator moved the client (zooid rebalance)",
-            |links| {
-                links.retain(|link| ids.contains(&link.counters.session.load(Ordering::Relaxed)));
+            |handles| {
+                handles.retain(|handle| {
+                    ids.contains(&handle.counters.session.load(Ordering::Relaxed))
+                });
             },
         ))
     }

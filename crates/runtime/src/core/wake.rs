@@ -28,12 +28,13 @@ pub(crate) struct WakeQueue {
 
 impl WakeQueue {
     #[inline]
-    pub(crate) fn wake_all(&self, links: impl ExactSizeIterator<Item = Arc<ConnHandle>>) {
-        if links.len() == 0 || links.len() <= MAX_UNPACED && self.busy.lock().is_none() {
-            return links.for_each(|link| link.wake());
+    pub(crate) fn wake_all(&self, handles: impl ExactSizeIterator<Item = Arc<ConnHandle>>) {
+        if handles.len() == 0 || handles.len() <= MAX_UNPACED && self.busy.lock().is_none() {
+            return handles.for_each(|handle| handle.wake());
         }
-        let (watchers, others): (Vec<_>, Vec<_>) = links.partition(|link| link.has_only_events());
-        others.iter().for_each(|link| link.wake());
+        let (watchers, others): (Vec<_>, Vec<_>) =
+            handles.partition(|handle| handle.has_only_events());
+        others.iter().for_each(|handle| handle.wake());
         let (busy, mut watchers): (Vec<_>, Vec<_>) = watchers
             .into_iter()
             .partition(|it| it.pending_events() >= BUSY_EVENTS);
@@ -65,7 +66,7 @@ impl WakeQueue {
             watchers = queued.take().unwrap_or_default();
             *queued = (watchers.len() > MAX_UNPACED).then(Vec::new);
         }
-        watchers.iter().for_each(|link| link.wake());
+        watchers.iter().for_each(|handle| handle.wake());
     }
 }
 
@@ -79,7 +80,7 @@ async fn wake_in_groups(watchers: Vec<Arc<ConnHandle>>, duration: Duration) {
     let groups = watchers.chunks(per_worker * Handle::current().metrics().num_workers());
     let (interval, mut due) = (duration / groups.len() as u32, Instant::now());
     for group in groups {
-        group.iter().for_each(|link| link.wake());
+        group.iter().for_each(|handle| handle.wake());
         due += interval;
         match due > Instant::now() {
             true => tokio::time::sleep_until(due).await,
@@ -105,17 +106,17 @@ mod tests {
     async fn a_reply_overtakes_a_herd_and_every_watcher_is_woken() {
         const WRITER: u64 = 1000;
         let (sender, mut woken) = unbounded_channel();
-        let link = move |id| {
+        let handle = move |id| {
             let waker = Box::new(Report(id, sender.clone()));
-            let link = ConnHandle::new(id, ([127, 0, 0, 1], 1).into(), 0, waker);
-            link.post(|mailbox| {
+            let handle = ConnHandle::new(id, ([127, 0, 0, 1], 1).into(), 0, waker);
+            handle.post(|mailbox| {
                 mailbox.frames.push(0);
                 mailbox.event_bytes += usize::from(id != WRITER);
             });
-            Arc::new(link)
+            Arc::new(handle)
         };
         let queue = WakeQueue::default();
-        queue.wake_all(Vec::from_iter((0..=WRITER).map(link)).into_iter());
+        queue.wake_all(Vec::from_iter((0..=WRITER).map(handle)).into_iter());
         assert_eq!(woken.try_recv(), Ok(WRITER));
         for id in 0..WRITER {
             assert!(woken.len() <= 2 * WATCHERS_PER_WORKER);
@@ -126,21 +127,21 @@ mod tests {
     #[tokio::test]
     async fn a_herd_that_stays_busy_is_woken_once_in_the_interval() {
         let (sender, mut woken) = unbounded_channel();
-        let links = Vec::from_iter((0..500).map(|id| {
-            let link = ConnHandle::new(
+        let handles = Vec::from_iter((0..500).map(|id| {
+            let handle = ConnHandle::new(
                 id,
                 ([127, 0, 0, 1], 1).into(),
                 0,
                 Box::new(Report(id, sender.clone())),
             );
-            link.post(|mailbox| mailbox.events = BUSY_EVENTS);
-            Arc::new(link)
+            handle.post(|mailbox| mailbox.events = BUSY_EVENTS);
+            Arc::new(handle)
         }));
         let (queue, start) = (WakeQueue::default(), Instant::now());
-        queue.wake_all(links.iter().cloned());
+        queue.wake_all(handles.iter().cloned());
         for id in (0..500).cycle().take(1001) {
             assert_eq!(woken.recv().await, Some(id));
-            queue.wake_all([links[id as usize].clone()].into_iter());
+            queue.wake_all([handles[id as usize].clone()].into_iter());
         }
         assert!(start.elapsed() >= BUSY_INTERVAL);
     }

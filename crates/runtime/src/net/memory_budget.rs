@@ -101,7 +101,7 @@ pub enum MemoryPermit<'r> {
 impl MemoryBudget {
     /// Creates an unused budget.
     pub fn new(config: &Config, shared: Arc<ServerState>) -> MemoryBudget {
-        shared.waiting_room.store(0, Ordering::Relaxed);
+        shared.output_budget.store(0, Ordering::Relaxed);
         let budget = MemoryBudget {
             shared,
             bytes: AtomicI64::new(0),
@@ -154,7 +154,7 @@ impl MemoryBudget {
     }
 
     fn free(&self) -> &AtomicI64 {
-        &self.shared.waiting_room
+        &self.shared.output_budget
     }
 
     /// Returns `(used, limit)` in bytes, first for replies and events, then for large requests.
@@ -468,7 +468,7 @@ mod tests {
     #[tokio::test]
     async fn large_replies_are_built_one_at_a_time_within_the_budget() {
         let server = server(&[]);
-        let room = &server.room;
+        let room = &server.memory_budget;
         let [(used, all), _] = room.sums();
         assert_eq!(used, 0);
         let held = room.hold(all as usize + 1);
@@ -487,7 +487,7 @@ mod tests {
     #[tokio::test]
     async fn a_request_larger_than_the_budget_takes_all_of_it() {
         let server = server(&[]);
-        let room = &server.room;
+        let room = &server.memory_budget;
         let [_, (_, all)] = room.sums();
         let long = room.for_request(2 * all as usize).await;
         assert_eq!(room.sums()[1], (all, all));
@@ -501,8 +501,8 @@ mod tests {
     #[tokio::test]
     async fn a_reload_resizes_the_budget_while_it_is_in_use() {
         let server = server(&[]);
-        let (room, mut config) = (&server.room, Config::clone(&server.config()));
-        let resize = |bytes| {
+        let (room, mut config) = (&server.memory_budget, Config::clone(&server.config()));
+        let mut resize = |bytes| {
             let limits = &mut config.settings.client_limits;
             (limits.all_bytes, limits.all_bytes_is_set) = (bytes, true);
             room.configure(&config);
@@ -524,7 +524,7 @@ mod tests {
     #[tokio::test]
     async fn a_partly_sent_reply_is_charged_in_full() {
         let server = server(&[]);
-        let room = &server.room;
+        let room = &server.memory_budget;
         let _others = room.hold(room.sums()[0].1 as usize + 1);
         for (reply, is_in_the_way) in [(135_000, true), (1500, false)] {
             let held = room.hold(reply);

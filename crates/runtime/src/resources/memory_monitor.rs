@@ -162,7 +162,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
             server
                 .shared
                 .set_measured_memory(u64::MAX, u64::MAX, u64::MAX, false);
-            server.room.set_measured(i64::MAX, false);
+            server.memory_budget.set_measured(i64::MAX, false);
             *server.memory.lock() = None;
             return Some(i64::MAX);
         }
@@ -181,9 +181,9 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
             *server.memory.lock() = Some(usage.report());
             // Stalled readers go before any write is refused for their sake.
             server
-                .room
+                .memory_budget
                 .set_measured(usage.output_limit(), usage.free() < 0);
-            let [(_, budget), _] = server.room.sums();
+            let [(_, budget), _] = server.memory_budget.sums();
             // TLS encrypts a copy.
             let copies = 1 + u64::from(server.config().clients_tls.is_some());
             server.shared.set_measured_memory(
@@ -199,7 +199,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
     fn measure(&self, server: &Server) -> Option<MemoryUsage> {
         let watches = server.shared.watches.lock().bytes() as i64;
         let tree = server.shared.tree.read().memory_bytes() as i64;
-        let [(output, _), _] = server.room.sums();
+        let [(output, _), _] = server.memory_budget.sums();
         let (limit, resident) = (self.limit as i64, (self.gauge)()? as i64);
         Some(MemoryUsage {
             limit,
@@ -207,7 +207,7 @@ impl<G: Fn() -> Option<u64>> MemoryMonitor<G> {
             tree,
             watches,
             output,
-            connections: server.shared.links.read().len() as i64,
+            connections: server.shared.handles.read().len() as i64,
         })
     }
 

@@ -96,8 +96,8 @@ impl Recorder {
     fn record_of(&mut self, server: &Server, event: SessionEvent) -> Option<Record> {
         Some(match event {
             SessionEvent::Connected(id) => {
-                let link = server.shared.links.read().get(&id).cloned()?;
-                let connection = ConnectionSummary::of(&link)?;
+                let handle = server.shared.handles.read().get(&id).cloned()?;
+                let connection = ConnectionSummary::of(&handle)?;
                 self.failing.remove(&(connection.session, false));
                 Record::Connection(connection_record(connection, None))
             }
@@ -255,11 +255,13 @@ pub(super) fn open_connections(
     sessions: Option<&[HexId]>,
 ) -> Vec<ConnectionRecord> {
     let wanted = sessions.map(|ids| HashSet::<i64>::from_iter(ids.iter().map(|id| id.0)));
-    let mut links = Vec::from_iter(server.shared.links.read().values().cloned());
+    let mut handles = Vec::from_iter(server.shared.handles.read().values().cloned());
     if let Some(wanted) = wanted {
-        links.retain(|link| wanted.contains(&link.counters.session.load(Ordering::Relaxed)));
+        handles.retain(|handle| wanted.contains(&handle.counters.session.load(Ordering::Relaxed)));
     }
-    let connections = links.iter().filter_map(|link| ConnectionSummary::of(link));
+    let connections = handles
+        .iter()
+        .filter_map(|handle| ConnectionSummary::of(handle));
     connections.map(|it| connection_record(it, None)).collect()
 }
 

@@ -143,7 +143,7 @@ pub(crate) fn build(
         security: setup.security,
         handshakes: TlsHandshakeTracker::default(),
         started: setup.clock.now(),
-        room: MemoryBudget::new(&setup.config, shared.clone()),
+        memory_budget: MemoryBudget::new(&setup.config, shared.clone()),
         startup_config: setup.config.into(),
         shared,
         clock: setup.clock,

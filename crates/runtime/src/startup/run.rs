@@ -320,10 +320,10 @@ async fn send_last_replies(server: &Server) {
     let waits = || {
         server
             .shared
-            .links
+            .handles
             .read()
             .values()
-            .any(|link| link.has_pending_output())
+            .any(|handle| handle.has_pending_output())
     };
     while waits() && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(1)).await;

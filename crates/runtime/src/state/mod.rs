@@ -60,7 +60,7 @@ pub struct Server {
     /// Client TLS handshakes.
     pub handshakes: TlsHandshakeTracker,
     /// The clients' memory budget.
-    pub room: MemoryBudget,
+    pub memory_budget: MemoryBudget,
     /// The filter for client connections.
     pub filter: Option<FilterFactory>,
     /// The address of the client port, if any.

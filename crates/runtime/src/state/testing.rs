@@ -44,7 +44,7 @@ pub fn server_with(config: Config, dir: &Path) -> Arc<Server> {
         true,
     );
     Arc::new(Server {
-        room: crate::net::memory_budget::MemoryBudget::new(&config, shared.clone()),
+        memory_budget: crate::net::memory_budget::MemoryBudget::new(&config, shared.clone()),
         startup_config: config.into(),
         shared,
         clock,

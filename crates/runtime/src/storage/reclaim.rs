@@ -283,7 +283,8 @@ impl SpaceReclaimer {
         self.read_tree();
         let is_writing = self.shared.backlog.is_snapshot_in_progress();
         // A member counts as standalone until its core exists.
-        let is_starting = self.room.member.is_some() && self.shared.service() == ServingMode::Alone;
+        let is_starting =
+            self.room.member.is_some() && self.shared.service() == ServingMode::Standalone;
         let may_start = !is_starting && self.shared.is_running() && disk.has_only_appends();
         match self.snapshot {
             _ if is_writing => {}

@@ -112,16 +112,16 @@ fn connect_as(server: &Server, id: Option<Id<'static>>) -> (Conn, Arc<Notify>) {
     let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let shared = &server.shared;
     let wake = Box::new(Waker(notify.clone()));
-    let link = ConnHandle::new(shared.next_conn(), peer, server.clock.now().wall_ms, wake);
-    link.add_identities(
+    let handle = ConnHandle::new(shared.next_conn(), peer, server.clock.now().wall_ms, wake);
+    handle.add_identities(
         administrator_ids(&shared.settings())
             .into_iter()
             .chain(id)
             .collect(),
     );
-    let link = Arc::new(link);
-    shared.links.write().insert(link.id, link.clone());
-    (Conn::new(shared.clone(), link), notify)
+    let handle = Arc::new(handle);
+    shared.handles.write().insert(handle.id, handle.clone());
+    (Conn::new(shared.clone(), handle), notify)
 }
 
 /// Submits `submit`, feeds `input` to a connection, and returns all its output until it closes.
@@ -134,7 +134,7 @@ async fn run_connection(
     let mut output = Vec::new();
     loop {
         let progress = conn.handle_input(&input, server.clock.now(), &mut output, &mut submit);
-        progress.woken.iter().for_each(|link| link.wake());
+        progress.woken.iter().for_each(|handle| handle.wake());
         server.submit(&mut submit);
         input.drain(..progress.consumed);
         match progress.next {

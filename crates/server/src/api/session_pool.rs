@@ -309,20 +309,20 @@ impl Driver {
         let woken = Arc::new(Notify::new());
         let shared = &server.shared;
         let wake = Box::new(Waker(woken.clone()));
-        let link = ConnHandle::new(
+        let handle = ConnHandle::new(
             shared.next_conn(),
             who.peer,
             server.clock.now().wall_ms,
             wake,
         );
-        link.add_identities(who.ids.clone());
-        detect_unnamed_login(&link, &shared.settings());
-        let link = link.with_memory_budget(shared.waiting_room.clone());
-        let link = Arc::new(link.with_account(session.account.clone()));
-        shared.links.write().insert(link.id, link.clone());
+        handle.add_identities(who.ids.clone());
+        detect_unnamed_login(&handle, &shared.settings());
+        let handle = handle.with_memory_budget(shared.output_budget.clone());
+        let handle = Arc::new(handle.with_account(session.account.clone()));
+        shared.handles.write().insert(handle.id, handle.clone());
         let mut driver = Driver {
             server: server.clone(),
-            conn: Conn::new(shared.clone(), link),
+            conn: Conn::new(shared.clone(), handle),
             woken,
             watched: session.watched.clone(),
             input: Vec::new(),
@@ -367,7 +367,7 @@ impl Driver {
     async fn await_writes(&self) {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         while self.conn.answered_writes() < self.conn.writes()
-            && !self.conn.link().is_fenced()
+            && !self.conn.handle().is_fenced()
             && Instant::now() < deadline
         {
             // Each answer to a closed connection wakes it, unless the connection closed itself.
@@ -385,7 +385,7 @@ impl Driver {
             let progress = self
                 .conn
                 .handle_input(&self.input, now, &mut output, &mut submit);
-            progress.woken.iter().for_each(|link| link.wake());
+            progress.woken.iter().for_each(|handle| handle.wake());
             self.server.submit(&mut submit);
             let clock = self.server.clock;
             self.conn
@@ -393,7 +393,7 @@ impl Driver {
             self.input.drain(..progress.consumed);
             if !output.is_empty() {
                 let stats = &self.server.shared.stats;
-                stats.sent_bytes(self.conn.link().id, output.len(), progress.event_bytes);
+                stats.sent_bytes(self.conn.handle().id, output.len(), progress.event_bytes);
                 self.deliver(&output);
                 output = Vec::new();
             }
@@ -403,7 +403,12 @@ impl Driver {
                     await_turn(&self.server, &self.woken, self.conn.resume_ms()).await
                 }
                 DriverAction::More => {
-                    let timeout_ms = self.conn.link().counters.timeout_ms.load(Ordering::Relaxed);
+                    let timeout_ms = self
+                        .conn
+                        .handle()
+                        .counters
+                        .timeout_ms
+                        .load(Ordering::Relaxed);
                     let touch = Duration::from_millis(u64::try_from(timeout_ms / 3).unwrap_or(0));
                     tokio::select! {
                         () = self.woken.notified() => {}
@@ -433,7 +438,7 @@ impl Driver {
                 }
                 DriverAction::Close(closing) => return closing,
                 // In-process sessions use neither SASL nor four-letter words.
-                DriverAction::Prove | DriverAction::Word(_) => return CloseReason::Now,
+                DriverAction::Authenticate | DriverAction::Word(_) => return CloseReason::Now,
             }
         }
     }
@@ -520,7 +525,9 @@ impl Driver {
 fn problem(closing: &CloseReason, has_begun: bool) -> Problem {
     let why = match closing {
         // The server rejected every request.
-        CloseReason::Unproved { .. } => return ErrorCode::SessionClosedRequireSaslAuth.into(),
+        CloseReason::Unauthenticated { .. } => {
+            return ErrorCode::SessionClosedRequireSaslAuth.into();
+        }
         // The request may have been applied, even if another request closed the session.
         _ if has_begun => return ErrorCode::ConnectionLoss.into(),
         CloseReason::NotServing | CloseReason::ReadOnly => {
@@ -604,20 +611,27 @@ mod tests {
         let server = server(&[]);
         let sessions = SessionPool::new(server.clone());
         let session = sessions.session(&user([127, 0, 0, 1], 0)).unwrap();
-        let link = server.shared.links.read().values().next().unwrap().clone();
+        let handle = server
+            .shared
+            .handles
+            .read()
+            .values()
+            .next()
+            .unwrap()
+            .clone();
         // The transaction that opens the session stands for any write in flight.
         while server.shared.outstanding.load(Ordering::Relaxed) == 0 {
             tokio::task::yield_now().await;
         }
-        link.post(|mailbox| mailbox.close = Some(zooid_node::link::CloseMode::Now));
-        link.wake();
-        while link.has_pending_output() {
+        handle.post(|mailbox| mailbox.close = Some(zooid_node::handle::CloseMode::Now));
+        handle.wake();
+        while handle.has_pending_output() {
             tokio::task::yield_now().await;
         }
         assert!(!session.queue.is_closed());
-        link.post(|mailbox| {
-            mailbox.answered.push(zooid_node::link::CompletedRequest {
-                op: zooid_node::link::SESSION_OPENED,
+        handle.post(|mailbox| {
+            mailbox.answered.push(zooid_node::handle::CompletedRequest {
+                op: zooid_node::handle::SESSION_OPENED,
                 xid: 0,
                 zxid: 1,
                 received_ms: 0,

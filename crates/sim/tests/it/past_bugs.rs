@@ -55,7 +55,7 @@ impl World {
         self.server.files().clone()
     }
 
-    fn link(&self) -> Arc<ConnHandle> {
+    fn handle(&self) -> Arc<ConnHandle> {
         let number = self.server.shared().next_conn();
         let peer = ([127, 0, 0, 1], 1).into();
         Arc::new(ConnHandle::new(number, peer, 0, Box::new(NoopWaker)))
@@ -69,8 +69,8 @@ impl World {
 
     fn open(&mut self) -> i64 {
         let before = self.sessions();
-        let link = self.link();
-        let open = Submission::open(self.server.shared(), link, (30_000, NOW.mono_ms));
+        let handle = self.handle();
+        let open = Submission::open(self.server.shared(), handle, (30_000, NOW.mono_ms));
         self.server.accept(open, NOW);
         self.settle();
         let new = self.sessions().into_iter().find(|id| !before.contains(id));
@@ -86,11 +86,11 @@ impl World {
     fn ask<'b>(&mut self, session: i64, op: OpCode, body: &impl Jute<'b>) {
         let mut bytes = Vec::new();
         body.write(&mut Writer::for_network(&mut bytes));
-        let link = self.link();
+        let handle = self.handle();
         let session = self.server.shared().sessions.get(session).unwrap();
         let request = WriteRequest {
-            ids: link.identities(),
-            link,
+            ids: handle.identities(),
+            handle,
             session,
             op,
             xid: 1,

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use zooid_model::terminal::escape;
 use zooid_ops::access::subtree_acls;
 use zooid_ops::access::subtree_acls::{describe_age, mode_name};
-use zooid_ops::administrator::Member;
+use zooid_ops::administrator::MemberEndpoint;
 use zooid_runtime::AffectedClient;
 
 use crate::shared::admin_args::{AdminArgs, warn_of_members};
@@ -67,7 +67,7 @@ pub(super) fn print_denials(admin: &AdminArgs, is_json: bool) -> anyhow::Result<
 
 /// Returns a table.
 pub(super) fn client_lines<'a>(
-    clients: impl Iterator<Item = &'a (Member, AffectedClient)>,
+    clients: impl Iterator<Item = &'a (MemberEndpoint, AffectedClient)>,
 ) -> Vec<String> {
     let rows = clients.map(|(member, it)| {
         let holdings = [
@@ -93,7 +93,7 @@ pub(super) fn client_lines<'a>(
     )
 }
 
-pub(super) fn client_json((member, client): &(Member, AffectedClient)) -> Value {
+pub(super) fn client_json((member, client): &(MemberEndpoint, AffectedClient)) -> Value {
     json!({
         "rule": client.rule,
         "mode": mode_name(client.is_trial),
@@ -107,6 +107,6 @@ pub(super) fn client_json((member, client): &(Member, AffectedClient)) -> Value 
     })
 }
 
-fn member_name(member: &Member) -> String {
+fn member_name(member: &MemberEndpoint) -> String {
     (member.id).map_or_else(|| escape(&member.address), |id| format!("server.{id}"))
 }

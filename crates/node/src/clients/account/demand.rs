@@ -44,12 +44,12 @@ pub fn demands(shared: &ServerState, now_ms: i64) -> Vec<Demand> {
     drop(watches);
 
     let (mut queued, mut address_queued, mut identities) = (0, 0, 0);
-    for link in shared.links.read().values() {
-        queued = queued.max(link.waiting() as u64);
-        address_queued = address_queued.max(link.account().bytes.load(Relaxed).max(0) as u64);
-        identities = identities.max(link.identity_usage());
+    for handle in shared.handles.read().values() {
+        queued = queued.max(handle.waiting() as u64);
+        address_queued = address_queued.max(handle.account().bytes.load(Relaxed).max(0) as u64);
+        identities = identities.max(handle.identity_usage());
     }
-    let (all, free) = (limits.output_bytes(), shared.waiting_room.load(Relaxed));
+    let (all, free) = (limits.output_bytes(), shared.output_budget.load(Relaxed));
     let reply = limits.recent_reply_bytes(now_ms);
     let max_reply = shared.settings().multi_read_max_bytes as u64;
 

@@ -110,16 +110,16 @@ pub(crate) fn evict_watchers(shared: &ServerState, tree_bytes: u64) {
     holders.sort_unstable();
     for (Reverse(bytes), conn) in holders {
         // A connection that is already closing still releases its watches.
-        let link = shared.links.read().get(&conn).cloned();
-        if let Some(link) = link.filter(|link| !link.ends_now()) {
+        let handle = shared.handles.read().get(&conn).cloned();
+        if let Some(handle) = handle.filter(|handle| !handle.ends_now()) {
             tracing::warn!(
-                peer = %link.peer,
+                peer = %handle.peer,
                 bytes,
                 limit,
                 setting = %"watches.bytes",
                 "connection closed: the tree needs the memory of the client's watches"
             );
-            link.disconnect_for(CloseCause::server(
+            handle.disconnect_for(CloseCause::server(
                 "the tree needs the memory of the client's watches (watches.bytes)",
             ));
         }
@@ -200,20 +200,20 @@ mod tests {
     #[test]
     fn a_growing_tree_evicts_only_the_largest_watcher() {
         let shared = server();
-        let links = [1, 2].map(|conn| {
+        let handles = [1, 2].map(|conn| {
             leak(&shared, &ClientUsage::of_server(&shared), conn, false);
-            let link = Arc::new(ConnHandle::new(
+            let handle = Arc::new(ConnHandle::new(
                 conn,
                 ([127, 0, 0, 1], 1).into(),
                 0,
                 Box::new(NoopWake),
             ));
-            shared.links.write().insert(conn, link.clone());
-            link
+            shared.handles.write().insert(conn, handle.clone());
+            handle
         });
         for (tree_bytes, expected) in [(MEMORY / 4, [false; 2]), (MEMORY / 2, [true, false])] {
             evict_watchers(&shared, tree_bytes);
-            assert_eq!(links.each_ref().map(|link| link.ends_now()), expected);
+            assert_eq!(handles.each_ref().map(|handle| handle.ends_now()), expected);
         }
     }
 

@@ -37,7 +37,7 @@ pub struct Session {
 #[derive(Default)]
 pub(crate) struct SessionAttachment {
     pub(crate) owner: SessionOwner,
-    pub(crate) link: Weak<ConnHandle>,
+    pub(crate) handle: Weak<ConnHandle>,
     /// The client of `link` once that has ended, until the session is known to have moved.
     pub(crate) last_client: Option<Box<LastClient>>,
 }
@@ -133,9 +133,9 @@ impl Session {
     }
 
     /// Keeps the client of a connection that has ended, unless the session has ended or moved too.
-    pub(crate) fn remember_client(&self, link: &ConnHandle, client: impl FnOnce() -> LastClient) {
+    pub(crate) fn remember_client(&self, handle: &ConnHandle, client: impl FnOnce() -> LastClient) {
         let mut state = self.state.lock();
-        if std::ptr::eq(state.link.as_ptr(), link) && !self.is_closing() {
+        if std::ptr::eq(state.handle.as_ptr(), handle) && !self.is_closing() {
             state.last_client = Some(Box::new(client()));
         }
     }
@@ -145,7 +145,7 @@ impl Session {
     }
 
     /// The attached connection, if it still exists.
-    pub fn link(&self) -> Option<Arc<ConnHandle>> {
-        self.state.lock().link.upgrade()
+    pub fn handle(&self) -> Option<Arc<ConnHandle>> {
+        self.state.lock().handle.upgrade()
     }
 }

@@ -27,7 +27,7 @@ struct State {
 }
 
 struct Waiter {
-    link: Arc<ConnHandle>,
+    handle: Arc<ConnHandle>,
     share: Cost,
 }
 
@@ -44,7 +44,7 @@ impl FairQueue {
     /// its grant wakes the connection.
     pub(super) fn request(
         self: &Arc<Self>,
-        link: &Arc<ConnHandle>,
+        handle: &Arc<ConnHandle>,
         share: Cost,
         cost: Cost,
         capacity: Cost,
@@ -55,7 +55,7 @@ impl FairQueue {
             state.used += share;
             None
         } else {
-            Some(state.enqueue(link.clone(), share, cost))
+            Some(state.enqueue(handle.clone(), share, cost))
         };
         Ticket {
             queue: self.clone(),
@@ -91,20 +91,20 @@ impl State {
         self.virtual_time += (share.times(idle as usize)).divided_by(self.used.units() as usize);
     }
 
-    fn enqueue(&mut self, link: Arc<ConnHandle>, share: Cost, cost: Cost) -> Position {
+    fn enqueue(&mut self, handle: Arc<ConnHandle>, share: Cost, cost: Cost) -> Position {
         // An address gains nothing from more connections, because each waits that much longer.
-        let count = self.waiters_by_address.entry(link.peer.ip()).or_default();
+        let count = self.waiters_by_address.entry(handle.peer.ip()).or_default();
         *count += 1;
         self.arrivals += 1;
         let position = (self.virtual_time + cost.times(*count), self.arrivals);
-        self.waiters.insert(position, Waiter { link, share });
+        self.waiters.insert(position, Waiter { handle, share });
         self.grant();
         position
     }
 
     fn remove(&mut self, position: Position) -> Option<Waiter> {
         let waiter = self.waiters.remove(&position)?;
-        let address = waiter.link.peer.ip();
+        let address = waiter.handle.peer.ip();
         match self.waiters_by_address.get_mut(&address) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(self.waiters_by_address.remove(&address)),
@@ -120,7 +120,7 @@ impl State {
         {
             self.used += waiter.share;
             self.virtual_time = self.virtual_time.max(position.0);
-            waiter.link.wake();
+            waiter.handle.wake();
         }
     }
 }
@@ -165,9 +165,9 @@ mod tests {
     }
 
     fn request(queue: &Arc<FairQueue>, (host, units): (u8, usize), capacity: usize) -> Ticket {
-        let link = ConnHandle::new(0, ([127, 0, 0, host], 1).into(), 0, Box::new(NoopWake));
+        let handle = ConnHandle::new(0, ([127, 0, 0, host], 1).into(), 0, Box::new(NoopWake));
         let cost = Cost::of_bytes(units);
-        queue.request(&Arc::new(link), cost, cost, Cost::of_bytes(capacity))
+        queue.request(&Arc::new(handle), cost, cost, Cost::of_bytes(capacity))
     }
 
     /// The percentage of the cost that the first connection gets if all of them always wait.

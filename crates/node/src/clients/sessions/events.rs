@@ -67,19 +67,19 @@ pub struct ConnectionSummary {
 
 impl ConnectionSummary {
     /// Describes a connection of a client. `None` if it has no session, or is the server's own.
-    pub fn of(link: &ConnHandle) -> Option<ConnectionSummary> {
-        ConnectionSummary::with_session(link, link.counters.session.load(Ordering::Relaxed))
+    pub fn of(handle: &ConnHandle) -> Option<ConnectionSummary> {
+        ConnectionSummary::with_session(handle, handle.counters.session.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn with_session(link: &ConnHandle, session: i64) -> Option<ConnectionSummary> {
+    pub(crate) fn with_session(handle: &ConnHandle, session: i64) -> Option<ConnectionSummary> {
         // The server's own connections, with which it commits a policy for example, have no port.
-        (session != 0 && link.peer.port() != 0).then(|| ConnectionSummary {
+        (session != 0 && handle.peer.port() != 0).then(|| ConnectionSummary {
             session,
-            address: link.peer,
-            users: users(link),
-            timeout_ms: link.counters.timeout_ms.load(Ordering::Relaxed),
-            connected_ms: link.since_ms,
-            last_heard_ms: link.last_heard_ms.load(Ordering::Relaxed),
+            address: handle.peer,
+            users: users(handle),
+            timeout_ms: handle.counters.timeout_ms.load(Ordering::Relaxed),
+            connected_ms: handle.since_ms,
+            last_heard_ms: handle.last_heard_ms.load(Ordering::Relaxed),
         })
     }
 
@@ -92,9 +92,9 @@ impl ConnectionSummary {
 }
 
 /// The users of a connection, each as `SCHEME:NAME`. They include no password and no hash.
-pub fn users(link: &ConnHandle) -> Vec<String> {
-    let ids = link.identities();
-    let hides_digests = link.has_unnamed_login.load(Ordering::Relaxed);
+pub fn users(handle: &ConnHandle) -> Vec<String> {
+    let ids = handle.identities();
+    let hides_digests = handle.has_unnamed_login.load(Ordering::Relaxed);
     let users = ids.iter().filter_map(|id| match id.scheme() {
         _ if is_credential(id) => Some(id.name().to_owned()),
         "ip" | SUPER => None,
@@ -105,12 +105,12 @@ pub fn users(link: &ConnHandle) -> Vec<String> {
 }
 
 /// Notes whether a digest login that was verified elsewhere had no colon. Its name is then all of its credentials.
-pub fn detect_unnamed_login(link: &ConnHandle, settings: &Settings) {
+pub fn detect_unnamed_login(handle: &ConnHandle, settings: &Settings) {
     let is_unnamed = |id: &Id<'_>| {
         id.scheme() == "digest" && digest_of(settings.digest_algorithm, user_of(id)) == id.name()
     };
-    let has_one = link.identities().iter().any(is_unnamed);
-    link.has_unnamed_login.store(has_one, Ordering::Relaxed);
+    let has_one = handle.identities().iter().any(is_unnamed);
+    handle.has_unnamed_login.store(has_one, Ordering::Relaxed);
 }
 
 impl SessionEvent {

@@ -70,14 +70,14 @@ impl Pipeline {
         let growth = tree.approximate_data_size() - size_before;
         if growth != 0 && self.shared.stats.hottest.shown() > 0 {
             let client = match &reply {
-                ReplyTarget::Write { request, .. } => Some(request.link.peer.ip()),
+                ReplyTarget::Write { request, .. } => Some(request.handle.peer.ip()),
                 _ => None,
             };
             (self.shared.rankings).record_growth(client, &entry.txn, growth, self.wall_ms);
         }
         let service = self.shared.service();
         // An ensemble member records this latency itself, by role.
-        if service == ServingMode::Alone && self.wall_ms >= entry.header.time_ms {
+        if service == ServingMode::Standalone && self.wall_ms >= entry.header.time_ms {
             let ms = self.wall_ms - entry.header.time_ms;
             self.applied_ms.add(&self.shared.ensemble.applied_ms, ms);
         }
@@ -106,10 +106,10 @@ impl Pipeline {
         if events > 0
             && let ReplyTarget::Write { request, .. } = &reply
         {
-            request.link.meter.charge_fan_out(fan_out);
+            request.handle.meter.charge_fan_out(fan_out);
         }
         let may_reach_watcher = match &reply {
-            ReplyTarget::Write { request, .. } => self.run.watchers.contains(&request.link.id),
+            ReplyTarget::Write { request, .. } => self.run.watchers.contains(&request.handle.id),
             // A connection has no watches before its handshake is answered.
             ReplyTarget::NoClient | ReplyTarget::Open { .. } => false,
         };
@@ -184,14 +184,14 @@ impl Pipeline {
         if suits_run {
             return self.run.push(&mut self.fired, zxid);
         }
-        let links = self.shared.links.read();
+        let handles = self.shared.handles.read();
         let settings = &*self.settings;
         // All watchers of a node receive the same frame, so it is encoded once and copied.
         let mut frame = Vec::new();
         let mut told: Option<(i32, Arc<str>)> = None;
         let mut open: Option<AclId> = None;
         for fired in self.fired.drain(..) {
-            let Some(link) = links.get(&fired.conn) else {
+            let Some(handle) = handles.get(&fired.conn) else {
                 continue;
             };
             // Permission is checked when the event fires, because the ACL may have changed since
@@ -201,12 +201,12 @@ impl Pipeline {
                 let list = tree.acl(fired.acl);
                 if acl::allows(settings, list, perms::READ, &[]) {
                     open = Some(fired.acl);
-                } else if !acl::allows(settings, list, perms::READ, &link.identities()) {
+                } else if !acl::allows(settings, list, perms::READ, &handle.identities()) {
                     continue;
                 }
             }
             if let Some(acls) = self.subtree_acls.get()
-                && !acls.permits(settings, &fired.path, perms::READ, &link.identities())
+                && !acls.permits(settings, &fired.path, perms::READ, &handle.identities())
             {
                 continue;
             }
@@ -218,8 +218,8 @@ impl Pipeline {
                 reply::notification(&mut frame, zxid, fired.event_type, &fired.path);
                 told = Some((fired.event_type, fired.path));
             }
-            let wake = post_frames(link, 1, &frame, &self.shared.stats.events);
-            self.woken.extend(wake.then(|| link.clone()));
+            let wake = post_frames(handle, 1, &frame, &self.shared.stats.events);
+            self.woken.extend(wake.then(|| handle.clone()));
         }
     }
 
@@ -229,10 +229,15 @@ impl Pipeline {
         if events == 0 {
             return;
         }
-        let links = self.shared.links.read();
-        for link in self.run.watchers.drain(..).filter_map(|id| links.get(&id)) {
-            let wake = post_frames(link, events, &self.run.frames, &self.shared.stats.events);
-            self.woken.extend(wake.then(|| link.clone()));
+        let handles = self.shared.handles.read();
+        for handle in self
+            .run
+            .watchers
+            .drain(..)
+            .filter_map(|id| handles.get(&id))
+        {
+            let wake = post_frames(handle, events, &self.run.frames, &self.shared.stats.events);
+            self.woken.extend(wake.then(|| handle.clone()));
         }
         self.run.frames.clear();
     }
@@ -244,38 +249,38 @@ impl Pipeline {
         for event in &fanout.events {
             counters.fired[event.event_type as usize - 1].add(event.watchers as i64);
         }
-        let budget = &self.shared.waiting_room;
+        let budget = &self.shared.output_budget;
         let access = (
             settings,
             self.subtree_acls.refresh(&self.shared.subtree_acls),
         );
         let streams =
             EventStreams::encode(fanout.events, fanout.streams, zxid, tree, access, budget);
-        let (links, mut frames) = (self.shared.links.read(), Vec::new());
+        let (handles, mut frames) = (self.shared.handles.read(), Vec::new());
         for (conn, subscribed) in &fanout.subscriptions {
-            let Some(link) = links.get(conn) else {
+            let Some(handle) = handles.get(conn) else {
                 continue;
             };
-            let mut cursor = streams.cursor(subscribed, link.identities());
+            let mut cursor = streams.cursor(subscribed, handle.identities());
             let wake = if cursor.bytes > MAX_INLINED_BYTES {
-                link.post_events(cursor)
+                handle.post_events(cursor)
             } else {
                 frames.clear();
                 let events = cursor.write(settings, usize::MAX, &mut frames);
-                events > 0 && post_frames(link, events, &frames, counters)
+                events > 0 && post_frames(handle, events, &frames, counters)
             };
-            self.woken.extend(wake.then(|| link.clone()));
+            self.woken.extend(wake.then(|| handle.clone()));
         }
     }
 }
 
 /// Copies encoded events to a mailbox. Returns whether its connection must be woken.
 #[inline]
-fn post_frames(link: &ConnHandle, events: u64, frames: &[u8], counters: &EventCounters) -> bool {
+fn post_frames(handle: &ConnHandle, events: u64, frames: &[u8], counters: &EventCounters) -> bool {
     counters
         .watch_bytes
         .fetch_add(frames.len() as u64, Ordering::Relaxed);
-    link.post(|mailbox| {
+    handle.post(|mailbox| {
         mailbox.events += events;
         mailbox.event_bytes += frames.len();
         mailbox.frames.extend_from_slice(frames);

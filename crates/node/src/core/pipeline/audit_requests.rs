@@ -113,7 +113,7 @@ pub(crate) fn answered(
     };
     let line = AuditEntry {
         session: Some(request.session.id),
-        client: Some((&request.ids, request.link.peer.ip())),
+        client: Some((&request.ids, request.handle.peer.ip())),
         ..AuditEntry::for_server(
             operation,
             match has_failed {

@@ -15,12 +15,12 @@ impl Pipeline {
     }
 
     pub(crate) fn is_connected(&self, session: &Session) -> bool {
-        session.link().is_some_and(|link| self.is_open(&link))
+        session.handle().is_some_and(|handle| self.is_open(&handle))
     }
 
     /// A waiting request keeps the handle of its connection alive after the socket has closed.
-    pub(crate) fn is_open(&self, link: &ConnHandle) -> bool {
-        !link.is_fenced() && self.shared.links.read().contains_key(&link.id)
+    pub(crate) fn is_open(&self, handle: &ConnHandle) -> bool {
+        !handle.is_fenced() && self.shared.handles.read().contains_key(&handle.id)
     }
 
     /// Grants a lease from `confirmed_ms`. The leader has extended the session by `timeout_ms`, but a
@@ -34,7 +34,7 @@ impl Pipeline {
 
     pub(crate) fn wake_if_waiting(&mut self, session: &Session) {
         if session.lease.take_request() {
-            self.woken.extend(session.link());
+            self.woken.extend(session.handle());
         }
     }
 
@@ -42,17 +42,17 @@ impl Pipeline {
     /// it has already submitted are dropped too: none may take effect without an earlier one.
     ///
     /// The cause is the loss of the leader, unless the caller has set another.
-    pub(crate) fn disconnect(&mut self, link: Arc<ConnHandle>) {
-        link.set_close_cause(CloseCause::NoQuorum);
-        link.fence();
-        self.close(link, CloseMode::Now);
+    pub(crate) fn disconnect(&mut self, handle: Arc<ConnHandle>) {
+        handle.set_close_cause(CloseCause::NoQuorum);
+        handle.fence();
+        self.close(handle, CloseMode::Now);
     }
 
     /// Disconnects the client of a session, if it is connected to this server.
     pub(crate) fn disconnect_session(&mut self, session: i64) {
         let session = self.shared.sessions.get(session);
-        if let Some(link) = session.and_then(|session| session.link()) {
-            self.disconnect(link);
+        if let Some(handle) = session.and_then(|session| session.handle()) {
+            self.disconnect(handle);
         }
     }
 
@@ -62,41 +62,41 @@ impl Pipeline {
             return;
         };
         session.state.lock().last_client = None;
-        if let Some(link) = session.link() {
-            link.set_close_cause(CloseCause::Moved);
-            self.disconnect(link);
+        if let Some(handle) = session.handle() {
+            handle.set_close_cause(CloseCause::Moved);
+            self.disconnect(handle);
         }
     }
 
     /// Closes all connections at the end of a term.
     pub(crate) fn disconnect_all(&mut self) {
-        for link in self.shared.links.read().values() {
-            link.set_close_cause(CloseCause::NoQuorum);
+        for handle in self.shared.handles.read().values() {
+            handle.set_close_cause(CloseCause::NoQuorum);
             // Writes that this connection has already queued must not execute in the next term.
-            link.fence();
+            handle.fence();
             // Replies to committed writes stay valid under any leader, so they are flushed. A
             // client whose reconfig removed its own server or the leader still receives the result.
-            link.close(if link.has_pending_output() {
+            handle.close(if handle.has_pending_output() {
                 CloseMode::Flush
             } else {
                 CloseMode::Now
             });
-            self.woken.push(link.clone());
+            self.woken.push(handle.clone());
         }
     }
 
     /// Removes a session from this server, and closes its connection.
     pub(crate) fn end_session(&mut self, session: i64) {
         let removed = self.shared.sessions.remove(session);
-        if let Some(link) = removed.and_then(|session| session.link()) {
-            link.set_close_cause(CloseCause::SessionEnded);
-            self.close(link, CloseMode::Now);
+        if let Some(handle) = removed.and_then(|session| session.handle()) {
+            handle.set_close_cause(CloseCause::SessionEnded);
+            self.close(handle, CloseMode::Now);
         }
     }
 
     /// Closes a connection from the server side.
-    pub(super) fn close(&mut self, link: Arc<ConnHandle>, how: CloseMode) {
-        link.close(how);
-        self.woken.push(link);
+    pub(super) fn close(&mut self, handle: Arc<ConnHandle>, how: CloseMode) {
+        handle.close(how);
+        self.woken.push(handle);
     }
 }

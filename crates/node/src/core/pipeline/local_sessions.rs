@@ -49,7 +49,7 @@ impl Pipeline {
     /// Opens a local session, which needs no transaction.
     pub(crate) fn open_local(&mut self, handshake: PendingHandshake, now: ClockReading) {
         let sessions = &self.shared.sessions;
-        let session = sessions.create_local(handshake.timeout_ms, &handshake.link, now);
+        let session = sessions.create_local(handshake.timeout_ms, &handshake.handle, now);
         self.answer_handshake(handshake, Some(session));
     }
 

@@ -50,11 +50,11 @@ impl QueuedReads {
     /// Logs the pending warnings. The caller must hold no lock.
     #[inline]
     pub(super) fn flush_warnings(&mut self, shared: &ServerState) {
-        if let Some((link, read)) = self.slow.take() {
-            read.log(shared, &link, self.now.mono_ms);
+        if let Some((handle, read)) = self.slow.take() {
+            read.log(shared, &handle, self.now.mono_ms);
         }
-        if let Some((link, reached)) = self.refused_watch.take() {
-            log_refused_watch(shared, &link, reached, self.now);
+        if let Some((handle, reached)) = self.refused_watch.take() {
+            log_refused_watch(shared, &handle, reached, self.now);
         }
     }
 
@@ -75,7 +75,7 @@ impl QueuedReads {
                 reply,
                 started_us: now_us.saturating_sub(ms as u64 * 1000),
             };
-            read.record(shared, &request.link, weight, self.now);
+            read.record(shared, &request.handle, weight, self.now);
         }
         if threshold_ms > 0 && ms > threshold_ms && self.slow.is_none() {
             let read = SlowRead {
@@ -85,7 +85,7 @@ impl QueuedReads {
                 reply_bytes: reply.len(),
                 cause: SlowReadCause::EarlierWrites,
             };
-            self.slow = Some((request.link.clone(), read));
+            self.slow = Some((request.handle.clone(), read));
         }
     }
 }
@@ -93,7 +93,7 @@ impl QueuedReads {
 impl Pipeline {
     /// Evaluates a read on the current tree and posts its reply.
     pub(super) fn answer_queued_read(&mut self, tree: &Tree, request: PendingReply) {
-        let (shared, link) = (&*self.shared, &request.link);
+        let (shared, handle) = (&*self.shared, &request.handle);
         self.subtree_acls.refresh(&shared.subtree_acls);
         let reading = ReadContext {
             subtree_acls: &self.subtree_acls,
@@ -101,26 +101,26 @@ impl Pipeline {
             settings: &*self.settings,
             tree,
             watches: &shared.watches,
-            link,
+            handle,
             ids: &request.ids,
             session: request.session.id,
             exceeded_limit: Cell::new(None),
             extra_cost: Cell::default(),
             added_watches: None,
-            memory: ReplyMemory::new(link.account().limits(), false),
+            memory: ReplyMemory::new(handle.account().limits(), false),
         };
         let mut reply = std::mem::take(&mut self.queued_reads.reply);
         reading.answer(request.op, request.xid, &request.body, &mut reply);
         (reading.denials).count(request.op, &request.ids, self.queued_reads.now);
         if let Some(reached) = reading.exceeded_limit.take() {
-            self.queued_reads.refused_watch = Some((link.clone(), reached));
+            self.queued_reads.refused_watch = Some((handle.clone(), reached));
         }
         // A closing connection unregisters itself and then removes its watches. If it is still
         // registered here, it will remove the new watch too. Otherwise it may have missed it.
-        let is_closed = !shared.links.read().contains_key(&link.id);
+        let is_closed = !shared.handles.read().contains_key(&handle.id);
         if is_closed {
             // If more than a slice remains, the connection is still removing them.
-            shared.remove_watch_slice(link.id);
+            shared.remove_watch_slice(handle.id);
         }
         self.queued_reads
             .record(shared, &request, &reply, self.settings.slow_request_ms);

@@ -176,9 +176,9 @@ impl Pipeline {
                     // The session has moved to another server. Java closes the connection without a
                     // reply.
                     let request = request.finish();
-                    request.link.fence();
-                    request.link.set_close_cause(CloseCause::Moved);
-                    return self.close(request.link, CloseMode::Flush);
+                    request.handle.fence();
+                    request.handle.set_close_cause(CloseCause::Moved);
+                    return self.close(request.handle, CloseMode::Flush);
                 }
                 let op = request.op;
                 if let Some(form) = Form::of(op, &request.body)
@@ -239,7 +239,7 @@ impl Pipeline {
                 });
             }
             UnloggedReply::CloseLocal(request) => {
-                self.report_close_by_client(request.session.id, &request.link, self.wall_ms);
+                self.report_close_by_client(request.session.id, &request.handle, self.wall_ms);
                 self.shared.sessions.remove(request.session.id);
                 let op = OpCode::CloseSession.code();
                 self.post(request, op, zxid, Some(CloseMode::Flush), |out, xid| {
@@ -269,7 +269,7 @@ impl Pipeline {
     /// Unblocks the reads that wait for a barrier.
     fn end_read_barrier(&mut self, request: PendingReply, zxid: i64) {
         let request = request.finish();
-        request.link.post(|mailbox| {
+        request.handle.post(|mailbox| {
             mailbox.answered.push(CompletedRequest {
                 op: READ_BARRIER,
                 xid: request.xid,
@@ -279,7 +279,7 @@ impl Pipeline {
                 is_measured: false,
             });
         });
-        self.woken.push(request.link);
+        self.woken.push(request.handle);
     }
 
     /// Posts a reply to the client's mailbox. `write` encodes it, given the request's xid.
@@ -294,7 +294,7 @@ impl Pipeline {
         let bytes = request.bytes;
         let request = request.finish();
         if request.is_measured {
-            self.measure(&request.link);
+            self.measure(&request.handle);
         }
         let answered = CompletedRequest {
             op: shown,
@@ -305,12 +305,12 @@ impl Pipeline {
             is_measured: request.is_measured,
         };
         let (mut reply_bytes, mut is_first) = (0, false);
-        let wake = request.link.post(|mailbox| {
+        let wake = request.handle.post(|mailbox| {
             let before = mailbox.frames.len();
             is_first = before == mailbox.event_bytes;
             if before == 0 {
                 // Every collection takes the buffers, which would then grow from zero by doubling.
-                let in_flight = request.link.counters.outstanding.load(Ordering::Relaxed);
+                let in_flight = request.handle.counters.outstanding.load(Ordering::Relaxed);
                 mailbox.reserve_replies(in_flight as usize);
             }
             write(&mut mailbox.frames, answered.xid);
@@ -326,19 +326,19 @@ impl Pipeline {
         self.replies.add_reply(operations, request.op, reply_bytes);
         // A driver may have postponed the wake-up for earlier events.
         if wake || is_first {
-            self.woken.push(request.link);
+            self.woken.push(request.handle);
         }
     }
 
     /// Records the final stages of a traced write.
-    fn measure(&mut self, link: &ConnHandle) {
+    fn measure(&mut self, handle: &ConnHandle) {
         self.measured = self.measured.saturating_sub(1);
         let stages = &self.shared.stats.stages;
         // A standalone server waits only for the disk, which records that stage itself.
-        let is_member = self.shared.service() != ServingMode::Alone;
+        let is_member = self.shared.service() != ServingMode::Standalone;
         let waited = is_member.then_some(Stage::Quorum);
-        link.trace.ended(stages, waited, self.ready_us);
-        (link.trace).ended(stages, Some(Stage::Apply), stages.now_us());
+        handle.trace.ended(stages, waited, self.ready_us);
+        (handle.trace).ended(stages, Some(Stage::Apply), stages.now_us());
     }
 }
 

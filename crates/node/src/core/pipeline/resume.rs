@@ -38,7 +38,7 @@ impl Pipeline {
     ) -> Option<Arc<Session>> {
         let (sessions, woken) = (&self.shared.sessions, &mut self.woken);
         sessions
-            .attach_known(id, handshake.timeout_ms, &handshake.link, now, woken)
+            .attach_known(id, handshake.timeout_ms, &handshake.handle, now, woken)
             .ok()
     }
 
@@ -56,9 +56,9 @@ impl Pipeline {
                 return None;
             }
         };
-        let link = handshake.link.clone();
-        link.post(|mailbox| mailbox.established = Some(session.clone()));
-        self.woken.push(link);
+        let handle = handshake.handle.clone();
+        handle.post(|mailbox| mailbox.established = Some(session.clone()));
+        self.woken.push(handle);
         // A connection with a blocked read may appear silent. Counting the barrier as a write in
         // flight keeps the session from expiring meanwhile.
         session.begin_write();
@@ -101,7 +101,7 @@ impl Pipeline {
         outcome: impl FnOnce(&mut Mailbox),
     ) {
         let PendingHandshake {
-            link,
+            handle,
             received_ms,
             op,
             permit,
@@ -112,7 +112,7 @@ impl Pipeline {
             let created = &self.shared.stats.sessions_created;
             created.fetch_add(1, Ordering::Relaxed);
         }
-        let wake = link.post(|mailbox| {
+        let wake = handle.post(|mailbox| {
             outcome(mailbox);
             mailbox.answered.push(CompletedRequest {
                 op,
@@ -123,6 +123,6 @@ impl Pipeline {
                 is_measured: false,
             });
         });
-        self.woken.extend(wake.then_some(link));
+        self.woken.extend(wake.then_some(handle));
     }
 }

@@ -34,7 +34,7 @@ impl Pipeline {
         let end = match (header.cxid, reply) {
             (Conn::OPERATOR_XID, _) => SessionEnd::ClosedByAdministrator(None),
             (_, ReplyTarget::Write { request, .. }) => {
-                return self.report_close_by_client(id, &request.link, header.time_ms);
+                return self.report_close_by_client(id, &request.handle, header.time_ms);
             }
             (EXPIRY_XID, _) => SessionEnd::Expired,
             _ => return,
@@ -47,9 +47,9 @@ impl Pipeline {
         self.shared.session_events.push(event);
     }
 
-    pub(super) fn report_close_by_client(&self, id: i64, link: &ConnHandle, time_ms: i64) {
+    pub(super) fn report_close_by_client(&self, id: i64, handle: &ConnHandle, time_ms: i64) {
         // Some clients disconnect without waiting for the reply.
-        let has_ended = !link.set_close_cause(CloseCause::ClosedSession);
+        let has_ended = !handle.set_close_cause(CloseCause::ClosedSession);
         if has_ended {
             let event = SessionEvent::Ended(id, SessionEnd::ClosedByClient, time_ms);
             self.shared.session_events.push(event);
@@ -67,7 +67,9 @@ impl Pipeline {
 }
 
 fn client_of(session: &Session) -> Option<LastClient> {
-    let connection = session.link().and_then(|link| ConnectionSummary::of(&link));
+    let connection = session
+        .handle()
+        .and_then(|handle| ConnectionSummary::of(&handle));
     (connection.map(|it| it.client())).or_else(|| session.last_client())
 }
 

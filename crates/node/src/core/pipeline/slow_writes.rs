@@ -83,7 +83,7 @@ impl Pipeline {
         let queue_ms = request.dequeued_ms - request.received_ms;
         let stage = match self.shared.service() {
             _ if queue_ms > ms / 2 => "waiting for earlier writes",
-            ServingMode::Alone => "writing the transaction log",
+            ServingMode::Standalone => "writing the transaction log",
             _ => "waiting for a quorum",
         };
         // A failed write has no applied path, so fall back to the path in the request.
@@ -93,7 +93,7 @@ impl Pipeline {
         });
         let asked = || first_path(request.op, &request.body).map(Into::into);
         slow.next = Some(SlowWrite {
-            peer: request.link.peer,
+            peer: request.handle.peer,
             session: request.session.id,
             op: request.op,
             path: done.map(Into::into).or_else(asked),

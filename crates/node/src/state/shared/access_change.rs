@@ -38,10 +38,10 @@ impl AccessChange<'_> {
         // The identity does not record which setting has granted it, so all such clients must log in again.
         let is_stale =
             |id: &Id<'_>| !has_same_super_users && id.scheme() == SUPER && id.name().is_empty();
-        for link in connections(shared, |ids| {
+        for handle in connections(shared, |ids| {
             self.locks_out(ids) || ids.iter().any(is_stale)
         }) {
-            link.disconnect_for(ACCESS_CHANGED);
+            handle.disconnect_for(ACCESS_CHANGED);
         }
     }
 
@@ -74,10 +74,12 @@ pub(super) fn connections(
     shared: &ServerState,
     matches: impl Fn(&[Id<'static>]) -> bool,
 ) -> Vec<Arc<ConnHandle>> {
-    let mut links = Vec::from_iter(shared.links.read().values().cloned());
-    links.retain(|link| {
-        link.has_socket() && link.counters.session.load(Relaxed) != 0 && matches(&link.identities())
+    let mut handles = Vec::from_iter(shared.handles.read().values().cloned());
+    handles.retain(|handle| {
+        handle.has_socket()
+            && handle.counters.session.load(Relaxed) != 0
+            && matches(&handle.identities())
     });
-    links.sort_by_key(|link| link.peer);
-    links
+    handles.sort_by_key(|handle| handle.peer);
+    handles
 }

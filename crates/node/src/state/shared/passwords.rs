@@ -30,9 +30,9 @@ impl ServerState {
         }
         // The connections from before the change have a cause.
         let mut ids = Vec::from_iter(
-            (self.links.read().values())
-                .filter(|link| link.close_cause.get().is_none())
-                .map(|link| link.counters.session.load(Relaxed)),
+            (self.handles.read().values())
+                .filter(|handle| handle.close_cause.get().is_none())
+                .map(|handle| handle.counters.session.load(Relaxed)),
         );
         let tree = self.tree.read();
         ids.retain(|id| has_secret_password(*id) && tree.sessions().contains_key(id));

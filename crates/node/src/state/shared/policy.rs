@@ -148,8 +148,8 @@ impl PolicyState {
         self.is_closed.store(is_closed, Ordering::Release);
         shared.live_config.invalidate_access();
         if is_closed {
-            for link in connections(shared, |ids| !is_administrator(ids)) {
-                link.disconnect_for(ADMINISTRATORS_ONLY);
+            for handle in connections(shared, |ids| !is_administrator(ids)) {
+                handle.disconnect_for(ADMINISTRATORS_ONLY);
             }
         }
         let removed_users = previous.map(|it| removed_users(it, policy));
@@ -189,10 +189,10 @@ fn configure_passwords(shared: &ServerState, member: Option<&MemberConfig>, poli
     let old = passwords.state();
     passwords.configure(setting.unwrap_or_default(), policy);
     if old.issues_only_public() != passwords.state().issues_only_public() {
-        let mut links = connections(shared, |_| true);
-        links.retain(|it| has_secret_password(it.counters.session.load(Ordering::Relaxed)));
-        for link in links {
-            link.disconnect_for(PASSWORD_CHANGED);
+        let mut handles = connections(shared, |_| true);
+        handles.retain(|it| has_secret_password(it.counters.session.load(Ordering::Relaxed)));
+        for handle in handles {
+            handle.disconnect_for(PASSWORD_CHANGED);
         }
     }
     if old.delays_new_sessions() {
@@ -216,10 +216,10 @@ pub fn waive_session_secret(shared: &ServerState) {
 
 /// Wakes the clients that may wait for the secret of session passwords: those whose session ID is still 0.
 fn wake_handshakes(shared: &ServerState) {
-    let links = shared.links.read();
+    let handles = shared.handles.read();
     let without_session =
-        (links.values()).filter(|it| it.counters.session.load(Ordering::Relaxed) == 0);
-    without_session.for_each(|link| link.wake());
+        (handles.values()).filter(|it| it.counters.session.load(Ordering::Relaxed) == 0);
+    without_session.for_each(|handle| handle.wake());
 }
 
 /// Publishes the configuration under `policy`, as far as that applies.

@@ -191,14 +191,14 @@ fn a_waiting_read_without_activity_is_detected() {
 fn a_closing_client_gets_no_event_without_a_lease() {
     let mut world = World::new(&global_sessions());
     let (client, _) = world.client(0, SHORT);
-    let link = world.shared(0).links.read().values().next().cloned();
+    let handle = world.shared(0).handles.read().values().next().cloned();
     world.silence(0);
     assert_eq!(world.ask(client, &[Request::CloseSession(Empty {})]), []);
     world.pass(600);
     // A member that can receive but not send still applies commits, and posts their events.
-    let link = link.expect("the client is connected");
-    link.post(|mailbox| mailbox.frames.extend([0, 0, 0, 1, 7]));
-    link.wake();
+    let handle = handle.expect("the client is connected");
+    handle.post(|mailbox| mailbox.frames.extend([0, 0, 0, 1, 7]));
+    handle.wake();
     world.pass(10);
     assert!(!world.is_closed(client));
     assert_eq!(world.frames(client).len(), 0);
@@ -218,12 +218,12 @@ fn a_follower_of_three_renews_in_one_round_trip() {
 fn a_member_that_was_frozen_beyond_the_timeout_sends_no_event() {
     let mut world = World::new(&global_sessions());
     let (client, _) = world.client(0, SHORT);
-    let link = world.shared(0).links.read().values().next().cloned();
+    let handle = world.shared(0).handles.read().values().next().cloned();
     world.silence(0);
     world.pause_all(2_100);
-    let link = link.expect("the client is connected");
-    link.post(|mailbox| mailbox.frames.extend([0, 0, 0, 1, 7]));
-    link.wake();
+    let handle = handle.expect("the client is connected");
+    handle.post(|mailbox| mailbox.frames.extend([0, 0, 0, 1, 7]));
+    handle.wake();
     world.pass(0);
     assert_eq!(world.frames(client).len(), 0);
 }

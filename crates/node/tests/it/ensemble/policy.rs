@@ -56,10 +56,10 @@ fn login(scheme: &'static str, name: &'static str) -> Hello {
 /// Connects with the identities of a server that commits a policy.
 fn writer(world: &mut World, at: usize) -> ClientId {
     let (client, _) = world.client(at, login("super", "policy"));
-    let links = world.shared(at).links.read();
-    let link = &links[links.keys().max().unwrap()];
-    link.add_identities(zooid_node::auth::administrator_ids(&Default::default()));
-    drop(links);
+    let handles = world.shared(at).handles.read();
+    let handle = &handles[handles.keys().max().unwrap()];
+    handle.add_identities(zooid_node::auth::administrator_ids(&Default::default()));
+    drop(handles);
     // The connection reads its identities again.
     let auth = [&[0, 0, 0, 0, 0, 0, 0, 2][..], b"ip", &[0; 4]].concat();
     world.call(client, &(100, auth));

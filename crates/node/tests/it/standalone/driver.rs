@@ -117,13 +117,16 @@ impl World {
         let woken = Arc::new(AtomicBool::new(false));
         let wake = Box::new(Flag(woken.clone()));
         let peer = ([127, 0, 0, 1], 40_000).into();
-        let link = ConnHandle::new(self.shared.next_conn(), peer, self.now.wall_ms, wake);
-        link.add_identities(ids);
+        let handle = ConnHandle::new(self.shared.next_conn(), peer, self.now.wall_ms, wake);
+        handle.add_identities(ids);
         let limits = self.shared.settings().client_limits.clone();
-        let link = Arc::new(link.with_account(Arc::new(ClientUsage::new(limits))));
-        self.shared.links.write().insert(link.id, link.clone());
+        let handle = Arc::new(handle.with_account(Arc::new(ClientUsage::new(limits))));
+        self.shared
+            .handles
+            .write()
+            .insert(handle.id, handle.clone());
         self.peers.push(Peer {
-            conn: Conn::new(self.shared.clone(), link),
+            conn: Conn::new(self.shared.clone(), handle),
             woken,
             input: Vec::new(),
             output: Vec::new(),
@@ -331,7 +334,7 @@ impl World {
                 self.core.accept(submit, self.now);
             }
             while self.core.advance() {}
-            self.core.take_woken().for_each(|link| link.wake());
+            self.core.take_woken().for_each(|handle| handle.wake());
             self.writing.extend(self.core.take_appends());
             let woken = self
                 .peers
@@ -359,13 +362,13 @@ impl World {
             let now_ms = self.now.mono_ms;
             peer.conn.log_slow_reads(&peer.input, self.now, || now_ms);
             peer.input.drain(..progress.consumed);
-            progress.woken.iter().for_each(|link| link.wake());
+            progress.woken.iter().for_each(|handle| handle.wake());
             self.submitted.extend(submit);
             peer.is_receiving = progress.next == DriverAction::More;
             match progress.next {
                 DriverAction::Again => {}
                 DriverAction::More | DriverAction::Wait => break,
-                DriverAction::Prove => {
+                DriverAction::Authenticate => {
                     let proof = peer.conn.take_auth_request().expect("something to judge");
                     peer.conn.set_auth_result(proof.verify());
                 }

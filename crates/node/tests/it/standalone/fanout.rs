@@ -54,7 +54,7 @@ fn deletions() -> Vec<Frame> {
 }
 
 fn free_bytes(world: &World) -> usize {
-    world.shared.waiting_room.load(Ordering::Relaxed) as usize
+    world.shared.output_budget.load(Ordering::Relaxed) as usize
 }
 
 #[test]
@@ -148,10 +148,10 @@ fn nothing_follows_an_aborted_burst() {
     assert!(world.step(watcher) + world.step(watcher) > 0);
     world
         .shared
-        .links
+        .handles
         .read()
         .values()
-        .for_each(|link| link.disconnect());
+        .for_each(|handle| handle.disconnect());
     world.sync();
     assert_eq!(world.frames(watcher), []);
     assert_eq!(world.ended(watcher), Some(&CloseReason::Now));
@@ -213,13 +213,13 @@ fn the_writer_is_charged_for_its_events() {
     let cost = |watchers| {
         let world = &mut World::new(World::settings());
         let owner = owner(world);
-        let link = world.shared.links.read().values().next().unwrap().clone();
+        let handle = world.shared.handles.read().values().next().unwrap().clone();
         for _ in 0..watchers {
             watcher(world);
         }
         world.send(owner, &Request::CloseSession(Empty {}));
         world.sync();
-        link.meter.total()
+        handle.meter.total()
     };
     assert_eq!(cost(3), cost(0) + Cost::EVENT.times(3 * NODES));
 }

@@ -41,8 +41,8 @@ impl Driver {
             Tree::new(OPTIONS),
             now,
         ));
-        let link = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
-        let conn = Conn::new(shared.clone(), Arc::new(link));
+        let handle = ConnHandle::new(1, ([127, 0, 0, 1], 1).into(), 0, Box::new(NoopWake));
+        let conn = Conn::new(shared.clone(), Arc::new(handle));
         Driver {
             core: ServerCore::new(shared.clone(), now),
             flow: ConnFlow::new(conn, HANDSHAKE_MS as u64, now),
@@ -66,7 +66,7 @@ impl Driver {
         frame(&mut driver.input, 1, &create("/large", &[7; NODE_BYTES], 0));
         driver.step();
         driver.step();
-        driver.shared.waiting_room.store(-1, Ordering::Relaxed);
+        driver.shared.output_budget.store(-1, Ordering::Relaxed);
         frame(&mut driver.input, 2, &get("/large", false));
         frame(&mut driver.input, 3, &get("/large", false));
         assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
@@ -99,13 +99,13 @@ impl Driver {
 
     /// Continues on a new connection, and returns the previous one.
     fn connect_another(&mut self) -> ConnFlow {
-        let link = ConnHandle::new(
-            self.flow.conn().link().id + 1,
+        let handle = ConnHandle::new(
+            self.flow.conn().handle().id + 1,
             ([127, 0, 0, 1], 1).into(),
             0,
             Box::new(NoopWake),
         );
-        let conn = Conn::new(self.shared.clone(), Arc::new(link));
+        let conn = Conn::new(self.shared.clone(), Arc::new(handle));
         let previous = std::mem::replace(&mut self.flow, ConnFlow::new(conn, 0, self.now));
         self.open_session();
         previous
@@ -134,7 +134,7 @@ impl Driver {
 
     fn limit(&mut self, limits: &[&Arc<RateLimit>]) {
         let limits = limits.iter().copied().cloned().collect();
-        self.flow.conn().link().meter.set_rate_limits(limits);
+        self.flow.conn().handle().meter.set_rate_limits(limits);
     }
 
     fn ping(&mut self) {
@@ -179,7 +179,10 @@ fn a_turn_allows_large_replies_once() {
 #[test]
 fn a_wake_up_does_not_let_a_connection_leave_the_queue() {
     let mut driver = Driver::waiting();
-    driver.shared.waiting_room.store(1 << 20, Ordering::Relaxed);
+    driver
+        .shared
+        .output_budget
+        .store(1 << 20, Ordering::Relaxed);
     assert!(matches!(driver.step(), FlowAction::AwaitReplyMemory));
     assert!(driver.output.is_empty());
 }
@@ -223,7 +226,10 @@ fn a_ping_behind_a_reply_that_waits_for_memory_is_answered_once() {
         }
         assert!(driver.expiry_ms() >= driver.now.mono_ms + SESSION_MS);
     }
-    driver.shared.waiting_room.store(1 << 20, Ordering::Relaxed);
+    driver
+        .shared
+        .output_budget
+        .store(1 << 20, Ordering::Relaxed);
     driver.flow.memory_granted();
     driver.ping();
     assert!(matches!(driver.step(), FlowAction::AwaitInput));
@@ -283,7 +289,7 @@ fn only_reads_after_a_full_slice_wait_for_a_permit() {
         let [holder, _others @ ..] = [(); 4].map(|()| {
             driver.pipeline(600, &get("/", false));
             assert!(matches!(driver.step(), FlowAction::Continue));
-            assert_eq!(driver.flow.conn().link().meter.total().requests(), 256);
+            assert_eq!(driver.flow.conn().handle().meter.total().requests(), 256);
             assert!(matches!(driver.step(), FlowAction::AwaitTurn));
             driver.connect_another()
         });
@@ -419,7 +425,7 @@ fn a_throttled_request_waits_for_a_third_of_the_timeout_at_most_and_leaves_its_d
         assert_eq!(driver.xids(), [1]);
         assert_eq!(driver.now.mono_ms, round * (SESSION_MS / 3));
     }
-    let delayed_ms = driver.flow.conn().link().meter.delayed_ms();
+    let delayed_ms = driver.flow.conn().handle().meter.delayed_ms();
     assert_eq!(delayed_ms as i64, driver.now.mono_ms);
 
     driver.pipeline(1, &get("/", false));
@@ -431,8 +437,8 @@ fn a_throttled_request_waits_for_a_third_of_the_timeout_at_most_and_leaves_its_d
 #[test]
 fn a_long_burst_of_events_takes_turns_with_reads() {
     let mut driver = Driver::scheduled();
-    let link = driver.flow.conn().link().clone();
-    driver.shared.links.write().insert(link.id, link);
+    let handle = driver.flow.conn().handle().clone();
+    driver.shared.handles.write().insert(handle.id, handle);
     let (path, mode) = (Some("/".into()), 1);
     driver.pipeline(1, &Request::AddWatch(AddWatchRequest { path, mode }));
     let Request::Create(op) = create(&format!("/{:0500}", 0), b"", 2) else {

@@ -5,7 +5,7 @@ use crate::standalone::driver::{OPTIONS, PeerId, World, create, delete, get, han
 use zooid_node::Settings;
 use zooid_node::administrators::REVOKED;
 use zooid_node::auth::administrator_ids;
-use zooid_node::limits::{Rule, has_unenforced_quota};
+use zooid_node::limit_rules::{Rule, has_unenforced_quota};
 use zooid_proto::ErrorCode::{InvalidAcl, NoAuth, Ok, QuotaExceeded};
 use zooid_proto::client::{
     AuthPacket, CreateRequest, DeleteRequest, MultiOp, MultiRequest, SetAclRequest,

@@ -4,7 +4,7 @@
 use crate::standalone::driver::{Frame, PeerId, World, create, exists, get, handshake, set};
 use std::sync::Arc;
 use zooid_node::auth::{certified, digest_of, sasl::SaslAcceptorFactory};
-use zooid_node::link::MAX_IDENTITIES;
+use zooid_node::handle::MAX_IDENTITIES;
 use zooid_node::{CloseReason, DigestAlgorithm, Settings};
 use zooid_proto::client::{
     AddWatchRequest, AuthPacket, CreateRequest, DeleteContainerRequest, Empty, GetAclRequest,
@@ -84,7 +84,7 @@ fn names(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 fn is_auth_failure(ended: Option<&CloseReason>) -> bool {
-    matches!(ended, Some(CloseReason::Unproved { why }) if !why.contains(char::is_control))
+    matches!(ended, Some(CloseReason::Unauthenticated { why }) if !why.contains(char::is_control))
 }
 
 fn refused(xid: i32, err: ErrorCode) -> Frame {
@@ -574,7 +574,7 @@ fn exceeding_the_identity_limit_fails_authentication() {
     }
     let last = ask(&mut world, client, &add(0));
     assert_eq!(last.err(), ErrorCode::AuthFailed);
-    let Some(CloseReason::Unproved { why }) = world.ended(client) else {
+    let Some(CloseReason::Unauthenticated { why }) = world.ended(client) else {
         panic!("the connection is still open");
     };
     assert!(why.contains("at most 256 identities"), "{why}");

@@ -80,8 +80,8 @@ fn a_multi_counts_its_operations() {
 fn a_write_counts_the_events_of_the_previous_one() {
     let (mut world, [peer]) = world_with();
     world.send(peer, &set("/", b""));
-    for link in world.shared.links.read().values() {
-        link.meter.charge_fan_out(Cost::EVENT.times(3000));
+    for handle in world.shared.handles.read().values() {
+        handle.meter.charge_fan_out(Cost::EVENT.times(3000));
     }
     world.sync();
     world.send_all(peer, &sets(100, 0));

@@ -18,7 +18,7 @@ use zooid_runtime::{
 };
 
 use crate::access::policy_views::PolicyViews;
-use crate::administrator::{Administrator, Member};
+use crate::administrator::{Administrator, MemberEndpoint};
 pub use check::check;
 pub use file::RuleFile;
 pub use plan::{RuleDiff, RulePlan, RuleRequest};
@@ -30,7 +30,7 @@ pub struct RuleList {
     /// The rules, each with the denials of all members.
     pub rules: Vec<SubtreeAclView>,
     /// The connected clients that would lose access if the trials were enforced.
-    pub affected: Vec<(Member, AffectedClient)>,
+    pub affected: Vec<(MemberEndpoint, AffectedClient)>,
     /// A message for each member that did not answer in full.
     pub skipped: Vec<String>,
 }
@@ -38,11 +38,11 @@ pub struct RuleList {
 /// The denials of all members.
 pub struct Denials {
     /// The most recent clients, the latest first.
-    pub denied: Vec<(Member, DeniedClient)>,
+    pub denied: Vec<(MemberEndpoint, DeniedClient)>,
     /// The denied requests of clients that the members no longer remember.
     pub other_requests: u64,
     /// The connected clients that would lose access if the trials were enforced.
-    pub affected: Vec<(Member, AffectedClient)>,
+    pub affected: Vec<(MemberEndpoint, AffectedClient)>,
     /// A message for each member that did not answer in full.
     pub skipped: Vec<String>,
 }
@@ -113,7 +113,7 @@ pub async fn denials(admin: &Administrator) -> anyhow::Result<Denials> {
 
 /// The members' previews of an update, or of the current trials.
 struct Previews {
-    answers: Vec<(Member, RulePreview)>,
+    answers: Vec<(MemberEndpoint, RulePreview)>,
     /// The members whose clients are unknown, each with the reason.
     unknown: Vec<String>,
 }
@@ -121,7 +121,7 @@ struct Previews {
 impl Previews {
     async fn collect(
         admin: &Administrator,
-        members: &[Member],
+        members: &[MemberEndpoint],
         update: Option<PolicyUpdate>,
     ) -> Previews {
         let (mut answers, mut unknown) = (Vec::new(), Vec::new());
@@ -144,7 +144,7 @@ impl Previews {
         Previews { answers, unknown }
     }
 
-    fn into_clients(self) -> Vec<(Member, AffectedClient)> {
+    fn into_clients(self) -> Vec<(MemberEndpoint, AffectedClient)> {
         let mut clients = Vec::from_iter(self.answers.into_iter().flat_map(|(member, preview)| {
             preview
                 .clients

@@ -17,7 +17,7 @@ use zooid_subtree::path::is_within;
 use super::file::RuleFile;
 use super::{Previews, Rules, by_path, describe_denial, identities, merged};
 use crate::access::policy_views::{PolicyViews, UpdateOutcome};
-use crate::administrator::{Administrator, Member};
+use crate::administrator::{Administrator, MemberEndpoint};
 
 /// For this long after a trial's last denial, enforcing its path must be forced.
 const RECENT_DENIAL_SECONDS: u64 = 3600;
@@ -68,7 +68,7 @@ pub struct RulePlan {
     /// The rules that stay although the file lacks them, each with whether it is a trial.
     pub unlisted: Vec<(String, bool)>,
     /// The connected clients that lose access, or would through a new trial.
-    pub clients: Vec<(Member, AffectedClient)>,
+    pub clients: Vec<(MemberEndpoint, AffectedClient)>,
     /// Why the change may not do what was meant.
     pub warnings: Vec<String>,
     /// Why others than `clients` may lose access.
@@ -77,7 +77,7 @@ pub struct RulePlan {
     pub objection: Option<String>,
     views: PolicyViews,
     /// `None` if there is nothing to do.
-    update: Option<(Member, PolicyUpdate)>,
+    update: Option<(MemberEndpoint, PolicyUpdate)>,
 }
 
 impl RulePlan {
@@ -126,8 +126,8 @@ impl RulePlan {
         &mut self,
         admin: &Administrator,
         update: &PolicyUpdate,
-        newest: Member,
-    ) -> anyhow::Result<Member> {
+        newest: MemberEndpoint,
+    ) -> anyhow::Result<MemberEndpoint> {
         let previews = Previews::collect(admin, &self.views.members(), Some(update.clone())).await;
         let serving = previews.answers.iter().filter_map(|(member, preview)| {
             Some((self.views.serving_version(member)?, member, preview))

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use zooid_model::id::HexId;
 use zooid_runtime::control::sessions::{DisconnectSessions, ListSessions};
 
-use crate::administrator::{Administrator, Member};
+use crate::administrator::{Administrator, MemberEndpoint};
 use plan::{Load, Planner, is_balanced};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,7 +98,7 @@ pub async fn run(
 
 async fn await_reconnection(
     admin: &Administrator,
-    members: &[Member],
+    members: &[MemberEndpoint],
     mut pending: Vec<i64>,
 ) -> anyhow::Result<Sample> {
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
@@ -123,7 +123,7 @@ async fn await_reconnection(
 
 #[derive(Default)]
 struct Sample {
-    serving: Vec<Member>,
+    serving: Vec<MemberEndpoint>,
     /// One entry for each of `serving`.
     loads: Vec<Load>,
     alive: HashSet<i64>,
@@ -132,7 +132,7 @@ struct Sample {
 
 impl Sample {
     /// Fails unless all members run, because a client could spend its session timeout on one that is down.
-    async fn take(admin: &Administrator, members: &[Member]) -> anyhow::Result<Sample> {
+    async fn take(admin: &Administrator, members: &[MemberEndpoint]) -> anyhow::Result<Sample> {
         let mut sample = Sample::default();
         for (member, reply) in admin.call_each(members, &ListSessions::default()).await {
             let reply =

@@ -83,10 +83,13 @@ impl Server {
         let bell = Arc::new(Notify::new());
         let wake = Box::new(Bell(bell.clone()));
         let peer = ([127, 0, 0, 1], 40_000).into();
-        let link = ConnHandle::new(self.shared.next_conn(), peer, self.now().wall_ms, wake);
-        let link = Arc::new(link);
-        self.shared.links.write().insert(link.id, link.clone());
-        (Conn::new(self.shared.clone(), link), bell)
+        let handle = ConnHandle::new(self.shared.next_conn(), peer, self.now().wall_ms, wake);
+        let handle = Arc::new(handle);
+        self.shared
+            .handles
+            .write()
+            .insert(handle.id, handle.clone());
+        (Conn::new(self.shared.clone(), handle), bell)
     }
 
     /// Processes a client's bytes and leaves the unprocessed ones in `input`. If `is_slow` is set,
@@ -101,7 +104,7 @@ impl Server {
             let mut submits = Vec::new();
             let progress = conn.handle_input(input, self.now(), &mut answer.bytes, &mut submits);
             input.drain(..progress.consumed);
-            progress.woken.iter().for_each(|link| link.wake());
+            progress.woken.iter().for_each(|handle| handle.wake());
             let has_asked = !submits.is_empty();
             if has_asked {
                 answer.wrote = true;
@@ -119,7 +122,7 @@ impl Server {
                 // The submitted request has completed by now.
                 DriverAction::More | DriverAction::Wait if has_asked => {}
                 DriverAction::More | DriverAction::Wait => return answer,
-                DriverAction::Prove | DriverAction::Word(_) | DriverAction::Close(_) => {
+                DriverAction::Authenticate | DriverAction::Word(_) | DriverAction::Close(_) => {
                     answer.closed = true;
                     return answer;
                 }
@@ -187,7 +190,7 @@ fn now(start: Instant) -> ClockReading {
 fn settle(core: &mut ServerCore) {
     loop {
         while core.advance() {}
-        core.take_woken().for_each(|link| link.wake());
+        core.take_woken().for_each(|handle| handle.wake());
         match core.take_appends().last() {
             Some(last) => core.durable(last.zxid),
             None => return,

@@ -135,11 +135,11 @@ fn mntr_follows_the_provider() {
 #[test]
 fn zooid_metrics_appear_in_prometheus_and_mntr_zooid() {
     let server = server(&["*"]);
-    let link = connect_with_session(&server, 41_234, 0x5a);
+    let handle = connect_with_session(&server, 41_234, 0x5a);
     let busy = connect_with_session(&server, 41_235, 0x5b);
     {
         let mut watches = server.shared.watches.lock();
-        watches.add(link.id, "/a", Mode::StdData);
+        watches.add(handle.id, "/a", Mode::StdData);
         watches.add(busy.id, "/a", Mode::StdData);
         watches.add(busy.id, "/b", Mode::StdData);
     }
@@ -151,7 +151,7 @@ fn zooid_metrics_appear_in_prometheus_and_mntr_zooid() {
         .end_to_end(Access::Read)
         .add(4, 1);
     server.shared.stats.read_ms.add_for(7, 2);
-    let shown = answer(&server, &link, *b"mntr", b" zooid\n");
+    let shown = answer(&server, &handle, *b"mntr", b" zooid\n");
     let shown = String::from_utf8(shown).unwrap();
     let shown: BTreeMap<&str, &str> = shown
         .lines()
@@ -216,12 +216,12 @@ fn fill(server: &Server, nodes: usize, clients: usize) {
     }
     let now = server.clock.now();
     for client in 0..clients {
-        let link = connect(server, client as u16);
-        let session = server.shared.sessions.create(10_000, &link, now);
-        link.counters.session.store(session.id, Ordering::Relaxed);
+        let handle = connect(server, client as u16);
+        let session = server.shared.sessions.create(10_000, &handle, now);
+        handle.counters.session.store(session.id, Ordering::Relaxed);
         let mut watches = server.shared.watches.lock();
-        watches.add(link.id, &format!("/node-{client}"), Mode::StdData);
-        watches.add(link.id, "/all", Mode::StdData);
+        watches.add(handle.id, &format!("/node-{client}"), Mode::StdData);
+        watches.add(handle.id, "/all", Mode::StdData);
     }
 }
 

@@ -4,7 +4,7 @@ use super::messages::LockedOutClient;
 use std::sync::atomic::Ordering::Relaxed;
 use zooid_node::ServerState;
 use zooid_node::auth::{SUPER, user_of};
-use zooid_node::link::ConnHandle;
+use zooid_node::handle::ConnHandle;
 
 /// Names the client of a connection by its address, session and logins, and counts the nodes that it would lose.
 pub(super) fn describe(shared: &ServerState, connection: &ConnHandle) -> LockedOutClient {

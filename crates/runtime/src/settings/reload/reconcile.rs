@@ -155,7 +155,7 @@ fn update_components(server: &Server, old: &Config, new: &Config) {
         .capacity
         .set_max_tree_bytes(memory_limit::for_tree(new));
     shared.leader_priority.set(new.leader_priority);
-    let client_memory_budget = &server.room;
+    let client_memory_budget = &server.memory_budget;
     client_memory_budget.configure(new);
     // A new throttle forgets the tokens that clients have used, so an unchanged one stays.
     let throttle = &new.settings.connection_throttle;

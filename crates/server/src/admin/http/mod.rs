@@ -397,9 +397,9 @@ fn list(url: &str) -> impl IntoResponse + use<> {
         .replace('&', "&amp;")
         .replace('"', "&quot;")
         .replace('<', "&lt;");
-    let links = names
+    let handles = names
         .iter()
         .map(|name| format!("<a href=\"{url}/{name}\">{name}</a>\n<br/>\n"));
     let html = HeaderValue::from_static("text/html; charset=utf-8");
-    ([(CONTENT_TYPE, html)], links.collect::<String>())
+    ([(CONTENT_TYPE, html)], handles.collect::<String>())
 }

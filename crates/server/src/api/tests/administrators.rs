@@ -4,7 +4,7 @@ use super::*;
 use bytes::BytesMut;
 use zooid_client::{ErrorCode, Stream, Tls};
 use zooid_node::administrators::hash;
-use zooid_node::limits::Rule;
+use zooid_node::limit_rules::Rule;
 use zooid_proto::admin::{CONTROL_GREETING, CONTROL_WORD};
 use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
 use zooid_runtime::control::OPERATIONS;

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use tokio::io::AsyncReadExt;
 use zooid_client::acl::open;
 use zooid_node::administrators::{REVOKED, hash};
-use zooid_node::limits::Rule;
+use zooid_node::limit_rules::Rule;
 use zooid_proto::admin::CONTROL_WORD;
 use zooid_proto::reserved::{ADMINISTRATORS, LIMITS};
 use zooid_runtime::security::admin_token::{AdminToken, TOKEN_FILE};

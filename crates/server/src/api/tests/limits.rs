@@ -3,7 +3,7 @@
 use super::*;
 use std::os::unix::fs::PermissionsExt;
 use zooid_client::ErrorCode;
-use zooid_node::limits::Rule;
+use zooid_node::limit_rules::Rule;
 use zooid_proto::admin::AdminSecret;
 use zooid_proto::reserved::LIMITS;
 use zooid_runtime::security::admin_token::{AdminToken, TOKEN_FILE};

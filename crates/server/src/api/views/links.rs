@@ -9,7 +9,7 @@ use zooid_model::api::json_len;
 use zooid_model::api::links::{ClosedSubtree, Link, LinkProgress, Links};
 use zooid_model::id::HexId;
 use zooid_model::link::{END, Record, STOPPED_AFTER_MS, SWITCHING};
-use zooid_node::{ClockReading, closed};
+use zooid_node::{ClockReading, write_fences as closed};
 use zooid_proto::ErrorCode;
 use zooid_proto::reserved::{CLOSED, LINKS};
 use zooid_runtime::Server;

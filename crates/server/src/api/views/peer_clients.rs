@@ -79,7 +79,7 @@ impl PeerClients {
     pub(super) fn describe(&self, server: &Server, mut session: Session) -> serde_json::Value {
         self.complete_session(&mut session);
         let id = session.session.0;
-        let rate = match server.shared.sessions.get(id).and_then(|it| it.link()) {
+        let rate = match server.shared.sessions.get(id).and_then(|it| it.handle()) {
             Some(link) => Some(link.requests_per_second(server.clock.now().mono_ms)),
             None => self
                 .sessions

@@ -58,7 +58,7 @@ impl ServerSocket {
     fn impose_load(&mut self, rate: Option<u64>, max_fan_out: u64, now_us: u64) {
         let answered = self.flow.conn().answered_writes();
         let writes = answered - std::mem::replace(&mut self.charged_writes, answered);
-        let link = self.flow.conn().link();
+        let link = self.flow.conn().handle();
         if std::mem::replace(&mut self.rate, rate) != rate {
             link.meter
                 .set_rate_limits(Vec::from_iter(rate.map(RateLimit::new).map(Arc::new)));
@@ -113,7 +113,7 @@ impl Simulation {
         let link = ConnHandle::new(shared.next_conn(), address, now.wall_ms, waker).with_socket();
         link.add_identities(identities);
         let link = Arc::new(link);
-        shared.links.write().insert(link.id, link.clone());
+        shared.handles.write().insert(link.id, link.clone());
         process.sockets.push(ServerSocket {
             id,
             client: Some(c),
@@ -336,7 +336,7 @@ impl Simulation {
         let free_bytes = if is_short { -1 } else { i64::MAX };
         process
             .shared
-            .waiting_room
+            .output_budget
             .store(free_bytes, Ordering::Relaxed);
         let (flow, mut output) = (&mut socket.flow, Vec::new());
         let progress = flow.handle_input(&socket.input, now, &mut output, &mut process.submissions);
@@ -351,7 +351,7 @@ impl Simulation {
             FlowAction::AwaitWake => Some(Wait::Wake),
             FlowAction::AwaitTurn => Some(self.await_turn(s, index)),
             FlowAction::Continue => {
-                flow.conn().link().wake();
+                flow.conn().handle().wake();
                 Some(Wait::Wake)
             }
             FlowAction::AwaitReplyMemory | FlowAction::AwaitRequestMemory(_) => {

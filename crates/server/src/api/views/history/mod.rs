@@ -396,7 +396,7 @@ fn show(server: &Server, found: &SearchMatch) -> HistoryChange {
     let (change, is_readable) = (&found.change, found.is_readable());
     // The author of a change is as confidential as its data.
     let session = if is_readable { change.session } else { 0 };
-    let link = (server.shared.sessions.get(session)).and_then(|one| one.link());
+    let link = (server.shared.sessions.get(session)).and_then(|one| one.handle());
     let (kind, value, acl) = match &change.operation {
         Operation::Create(data) => (ChangeKind::Create, Some((data, 0)), None),
         Operation::Set(data, version) => (ChangeKind::Set, Some((data, *version)), None),

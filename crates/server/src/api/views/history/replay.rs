@@ -47,7 +47,7 @@ impl BudgetGuard {
     ) -> Result<BudgetGuard, Problem> {
         let has_quorum = !matches!(
             server.shared.service(),
-            ServingMode::Nothing | ServingMode::ReadOnly
+            ServingMode::NotServing | ServingMode::ReadOnly
         );
         let Some(committed) = feed::committed(&server.shared).filter(|_| has_quorum) else {
             let why = "this member has no quorum, so its history may be outdated: use another member, or its files";

@@ -306,14 +306,14 @@ impl<'a> RecipeScan<'a> {
         shown.fence = Some(HexId(stat.czxid));
         if stat.ephemeral_owner != 0 {
             let session = stat.ephemeral_owner;
-            let link = self
+            let handle = self
                 .server
                 .shared
                 .sessions
                 .get(session)
-                .and_then(|one| one.link());
+                .and_then(|one| one.handle());
             shown.session = Some(Some(HexId(session)));
-            shown.client = Some(link.map(|link| link.peer.to_string()));
+            shown.client = Some(handle.map(|handle| handle.peer.to_string()));
         }
         shown.data = Some(preview(found.data()));
         shown

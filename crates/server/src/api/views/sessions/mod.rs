@@ -71,11 +71,11 @@ pub(super) fn page(
 fn summary(server: &Server, id: i64, shows_users: bool) -> Option<api::Session> {
     let shared = &server.shared;
     let session = shared.sessions.get(id)?;
-    let link = session.link();
+    let handle = session.handle();
     let ephemerals = shared.tree.read().ephemeral_count_of(id);
-    let watches = (link.as_ref()).map(|link| shared.watches.lock().count_of(link.id));
-    let identities = link.as_ref().filter(|_| shows_users).map(|link| {
-        let ids = link.identities();
+    let watches = (handle.as_ref()).map(|handle| shared.watches.lock().count_of(handle.id));
+    let identities = handle.as_ref().filter(|_| shows_users).map(|handle| {
+        let ids = handle.identities();
         let settings = shared.settings();
         let names = audit::users(&settings, &ids).take(MAX_USERS);
         let names = names.map(|name| name.chars().take(MAX_USER_CHARS).collect());
@@ -83,11 +83,11 @@ fn summary(server: &Server, id: i64, shows_users: bool) -> Option<api::Session> 
     });
     Some(api::Session {
         session: HexId(id),
-        client: link.as_ref().map(|link| link.peer.to_string()),
-        since_ms: link.as_ref().map(|link| link.since_ms),
-        member: member(server, &session, link.as_deref()),
+        client: handle.as_ref().map(|handle| handle.peer.to_string()),
+        since_ms: handle.as_ref().map(|handle| handle.since_ms),
+        member: member(server, &session, handle.as_deref()),
         timeout_ms: session.timeout_ms(),
-        last_heard_ms: idle_ms(server, &session, link.as_deref()),
+        last_heard_ms: idle_ms(server, &session, handle.as_deref()),
         local: session.is_local(),
         ephemerals,
         watches,
@@ -97,9 +97,9 @@ fn summary(server: &Server, id: i64, shows_users: bool) -> Option<api::Session> 
 }
 
 /// The server that the client is connected to. Only the leader knows it for the clients of other members.
-fn member(server: &Server, session: &Session, link: Option<&ConnHandle>) -> Option<i64> {
+fn member(server: &Server, session: &Session, handle: Option<&ConnHandle>) -> Option<i64> {
     let status = server.member_state()?.status;
-    if link.is_some() {
+    if handle.is_some() {
         return Some(status.sid);
     }
     let learner = session.learner()?;
@@ -110,10 +110,10 @@ fn member(server: &Server, session: &Session, link: Option<&ConnHandle>) -> Opti
 }
 
 /// The time since the client's last activity. For remote clients, the leader knows it to within two ticks; followers do not.
-fn idle_ms(server: &Server, session: &Session, link: Option<&ConnHandle>) -> Option<i64> {
+fn idle_ms(server: &Server, session: &Session, handle: Option<&ConnHandle>) -> Option<i64> {
     let now_ms = server.clock.now().mono_ms;
-    let heard_ms = match link {
-        Some(link) => link.counters.last_reply_ms.load(Ordering::Relaxed),
+    let heard_ms = match handle {
+        Some(handle) => handle.counters.last_reply_ms.load(Ordering::Relaxed),
         None if server.shared.is_learning() => return None,
         None => session.expires_at_ms() - i64::from(session.timeout_ms()),
     };
@@ -129,7 +129,7 @@ pub(super) fn one(
 ) -> Option<api::Session> {
     let mut shown = summary(server, id, shows_users)?;
     let shared = &server.shared;
-    let link = shared.sessions.get(id)?.link();
+    let handle = shared.sessions.get(id)?.handle();
     let mut ephemerals: Vec<String> = {
         let (tree, mut fits) = (shared.tree.read(), path_budget());
         let paths = tree.ephemerals(id).take(MAX_PATHS);
@@ -143,8 +143,8 @@ pub(super) fn one(
         visibility.may_see_path(&tree, path) && tree.get(path).is_some_and(may_read)
     });
     ephemerals.sort_unstable();
-    let watched = link.map(|link| {
-        let mut watched = shared.watches.lock().of_connection(link.id, MAX_PATHS);
+    let watched = handle.map(|handle| {
+        let mut watched = shared.watches.lock().of_connection(handle.id, MAX_PATHS);
         let mut fits = path_budget();
         watched
             .retain(|(path, _)| fits(path) && visibility.may_see_path(&shared.tree.read(), path));
