@@ -204,7 +204,7 @@ pub(super) mod tests {
     use serde_json::Value;
 
     /// Builds nodes from their paths and data sizes.
-    pub fn shape(nodes: &[(&str, u64)]) -> SubtreeSizes {
+    pub(crate) fn shape(nodes: &[(&str, u64)]) -> SubtreeSizes {
         let nodes = nodes.iter().map(|(path, own)| Node {
             path: (*path).into(),
             data_bytes: *own,
