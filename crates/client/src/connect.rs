@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use zooid_proto::connect_reason::NO_ANSWER;
 use zooid_proto::filter::FilterError;
 
+use crate::error::FailureKind;
 use crate::stream::is_refusal;
 use crate::transport::{Dialer, Transport};
 
@@ -45,6 +45,7 @@ pub(crate) struct ConnectFailure {
     pub(crate) address: Option<SocketAddr>,
     pub(crate) reason: String,
     pub(crate) refused: bool,
+    pub(crate) kind: FailureKind,
     /// Whether the failure is permanent, as with an expired certificate.
     pub(crate) is_permanent: bool,
 }
@@ -55,6 +56,7 @@ impl ConnectFailure {
             address,
             reason: describe_io_error(error),
             refused: error.kind() == io::ErrorKind::ConnectionRefused,
+            kind: FailureKind::of(error),
             is_permanent: is_refusal(error),
         }
     }
@@ -77,7 +79,11 @@ pub(crate) async fn connect_any(
         match within(limit, resolve_host(&server)).await {
             Ok(addresses) => (reached.count, reached.left) = (addresses.len(), addresses),
             Err(error) => {
-                reached.failures.push(ConnectFailure::new(None, &error));
+                let mut failure = ConnectFailure::new(None, &error);
+                if failure.kind != FailureKind::TimedOut {
+                    failure.kind = FailureKind::Unresolved;
+                }
+                reached.failures.push(failure);
                 return reached;
             }
         }
@@ -150,7 +156,7 @@ pub(crate) async fn within<T>(
     work: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     let late = || {
-        let text = format!("{NO_ANSWER} within {} ms", limit.as_millis());
+        let text = format!("no answer within {} ms", limit.as_millis());
         io::Error::new(io::ErrorKind::TimedOut, text)
     };
     timeout(limit, work).await.unwrap_or_else(|_| Err(late()))

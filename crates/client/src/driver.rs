@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
-use zooid_proto::connect_reason;
 use zooid_proto::ops::Request;
 
 use crate::connect::{ConnectFailure, connect_any, describe_io_error, dial, shuffle, within};
+use crate::error::FailureKind;
 use crate::error::{Error, FailedAttempt, NoReplyReason};
 use crate::identify::wait_for_zooid;
 use crate::login::{Login, SaslAuthenticator, SaslStepResult};
@@ -177,6 +177,7 @@ impl Host {
                 address,
                 reason: failure.reason.clone(),
                 refused: failure.refused,
+                kind: failure.kind,
             });
         }
         if alike {
@@ -348,8 +349,8 @@ impl Driver {
         if self.ignored_attempts >= REPORTED_ROUND * failures.clone().count().max(1) {
             self.session.rights.stop_expecting_zooid();
         }
-        let is_exhausted =
-            self.failures >= self.hosts.len() && failures.any(|it| it.reason == IGNORES_SECRET);
+        let is_exhausted = self.failures >= self.hosts.len()
+            && failures.any(|it| it.kind == FailureKind::IgnoresSecret);
         if self.session.rights.need == RightsNeed::Preferred && (is_move || is_exhausted) {
             tracing::warn!(
                 "the reachable servers ignore the administrator's secret, so ACLs apply until a Zooid member serves"
@@ -376,7 +377,7 @@ impl Driver {
 
     fn record_failure(&mut self, failure: ConnectFailure) {
         self.session.rights.omits_secret = false;
-        self.ignored_attempts = match failure.reason == IGNORES_SECRET {
+        self.ignored_attempts = match failure.kind == FailureKind::IgnoresSecret {
             true => self.ignored_attempts + 1,
             false => 0,
         };
@@ -455,19 +456,21 @@ impl Driver {
                 return self.move_to(host, address, stream);
             }
             if let Some(reason) = self.dispatch_output() {
+                let kind = std::mem::take(&mut self.session.loss_kind);
                 if self
                     .attached
                     .is_some_and(|since| since.elapsed() >= MIN_STABLE_CONNECTION)
                 {
                     self.failures = 0;
                     self.addresses.clear();
-                } else if reason == IGNORES_SECRET && self.retries_address() {
+                } else if kind == FailureKind::IgnoresSecret && self.retries_address() {
                     self.addresses.splice(..0, self.server);
                 } else if !self.is_finished() {
                     let failure = ConnectFailure {
                         address: self.server,
                         reason,
                         refused: false,
+                        kind,
                         is_permanent: broken.as_ref().is_some_and(is_refusal),
                     };
                     self.address_failed(failure);
@@ -482,7 +485,8 @@ impl Driver {
             }
             self.session.take_bytes(&mut sending);
             if let Err(error) = stream.send(&mut sending) {
-                self.session.disconnected(describe_io_error(&error));
+                self.session
+                    .lose_as(FailureKind::of(&error), describe_io_error(&error));
                 broken = Some(error);
                 continue;
             }
@@ -498,7 +502,7 @@ impl Driver {
                 Some(id) = self.forget.recv() => self.forget(id),
                 server = &mut search, if searches => found = Some(server),
                 result = stream.receive(&mut received) => match result {
-                    Ok(0) => self.session.disconnected(connect_reason::CLOSED),
+                    Ok(0) => self.session.lose_as(FailureKind::Closed, "the server closed the connection"),
                     Ok(_) => {
                         let now_ms = self.now_ms();
                         self.session.receive(&received, now_ms);
@@ -507,7 +511,7 @@ impl Driver {
                         self.session.handle_timeout(now_ms);
                     }
                     Err(error) => {
-                        self.session.disconnected(describe_io_error(&error));
+                        self.session.lose_as(FailureKind::of(&error), describe_io_error(&error));
                         broken = Some(error);
                     }
                 },

@@ -117,6 +117,49 @@ pub struct FailedAttempt {
     pub reason: String,
     /// Whether the connection was refused, which means that no server is listening.
     pub refused: bool,
+    /// What else went wrong. Programs match on this, because `reason` can be reworded.
+    pub kind: FailureKind,
+}
+
+/// The kind of a [`FailedAttempt`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FailureKind {
+    /// The host name or the SRV records did not resolve.
+    Unresolved,
+    /// Connecting, the handshake or the login timed out.
+    TimedOut,
+    /// The server closed or reset the connection.
+    Closed,
+    /// The server requires a client certificate.
+    NeedsCertificate,
+    /// TLS failed in another way, or only one side uses it.
+    Tls,
+    /// The response was HTTP.
+    HttpPort,
+    /// The server has no leader, and grants no session or only a read-only one.
+    NotServing,
+    /// The server ignores the administrator's secret, as Apache ZooKeeper does.
+    IgnoresSecret,
+    /// Any other failure.
+    #[default]
+    Other,
+}
+
+impl FailureKind {
+    pub(crate) fn of(error: &std::io::Error) -> FailureKind {
+        use std::io::ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof};
+        let filter = error
+            .get_ref()
+            .and_then(|it| it.downcast_ref::<zooid_proto::filter::FilterError>());
+        match (filter, error.kind()) {
+            (Some(filter), _) if filter.needs_certificate => FailureKind::NeedsCertificate,
+            (Some(_), _) => FailureKind::Tls,
+            (_, TimedOut) => FailureKind::TimedOut,
+            (_, BrokenPipe | ConnectionReset | UnexpectedEof) => FailureKind::Closed,
+            _ => FailureKind::Other,
+        }
+    }
 }
 
 impl Error {

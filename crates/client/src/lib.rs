@@ -70,7 +70,7 @@ mod watches;
 
 pub use address::{DEFAULT_PORT, servers};
 pub use client::{Child, ChildPages, Client};
-pub use error::{Error, FailedAttempt, NoReplyReason};
+pub use error::{Error, FailedAttempt, FailureKind, NoReplyReason};
 pub use login::{Login, SaslExchange, SaslStepResult};
 pub use multi::{Op, OpResult, ReadOp, ReadResult};
 pub use options::{Options, Security, acl};

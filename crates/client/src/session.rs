@@ -19,10 +19,10 @@ use zooid_proto::client::{
     AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, SaslRequest,
     WatcherEvent, xid,
 };
-use zooid_proto::connect_reason::{HTTP_PORT, NO_ANSWER, SASL_TIMEOUT};
 use zooid_proto::ops::Request;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 
+use crate::error::FailureKind;
 use crate::error::NoReplyReason;
 use crate::types::{EventKind, SessionCredentials, SessionState, WatchKind, WatchedEvent};
 use crate::watches::{WatchTableKind, WatcherId, Watches};
@@ -167,6 +167,8 @@ pub struct Session<T> {
     /// The description of the SASL login, if there is one.
     login_description: Option<String>,
     pub(crate) rights: AdminRights,
+    /// The kind of the next [`Output::Disconnect`]. The driver resets it when it takes that output.
+    pub(crate) loss_kind: FailureKind,
     challenge: Option<SaslChallenge>,
     /// The reason that authentication failed.
     refused: Option<String>,
@@ -217,6 +219,7 @@ impl<T> Session<T> {
             output: VecDeque::new(),
             login_description: None,
             rights: AdminRights::default(),
+            loss_kind: FailureKind::Other,
             challenge: None,
             refused: None,
             read_only: false,
@@ -412,11 +415,20 @@ impl<T> Session<T> {
                 .ok()
                 .filter(|n| *n <= self.config.max_frame)
             else {
-                return self.lose(match prefix {
-                    [0x15, 0x03, ..] => "the server expects TLS on this port".into(),
-                    [b'H', b'T', b'T', b'P'] => HTTP_PORT.into(),
-                    _ => format!("invalid frame length: {length} bytes"),
-                });
+                let (kind, reason) = match prefix {
+                    [0x15, 0x03, ..] => (
+                        FailureKind::Tls,
+                        "the server expects TLS on this port".into(),
+                    ),
+                    [b'H', b'T', b'T', b'P'] => {
+                        (FailureKind::HttpPort, "this is an HTTP port".into())
+                    }
+                    _ => (
+                        FailureKind::Other,
+                        format!("invalid frame length: {length} bytes"),
+                    ),
+                };
+                return self.lose_as(kind, reason);
             };
             if self.received.len() < 4 + length {
                 return;
@@ -447,6 +459,14 @@ impl<T> Session<T> {
         }
     }
 
+    /// Like [`Session::disconnected`], with a kind for the driver.
+    pub(crate) fn lose_as(&mut self, kind: FailureKind, reason: impl Into<String>) {
+        if self.has_connection() {
+            self.loss_kind = kind;
+            self.lose(reason.into());
+        }
+    }
+
     fn has_connection(&self) -> bool {
         !matches!(self.phase, Phase::Disconnected | Phase::Ended(_))
     }
@@ -470,10 +490,10 @@ impl<T> Session<T> {
             Phase::Handshaking { deadline_ms } | Phase::Verifying { deadline_ms }
                 if now_ms >= deadline_ms =>
             {
-                self.lose(format!("{NO_ANSWER} to the handshake"));
+                self.lose_as(FailureKind::TimedOut, "no answer to the handshake");
             }
             Phase::Authenticating { deadline_ms } if now_ms >= deadline_ms => {
-                self.lose(SASL_TIMEOUT.into());
+                self.lose_as(FailureKind::TimedOut, "SASL authentication timed out");
             }
             Phase::Established if now_ms >= self.silent_at() => {
                 let silence = now_ms - self.last_received_ms;
@@ -759,7 +779,8 @@ impl<T> Session<T> {
         match self.pending.front() {
             Some(pending) if pending.xid == header.xid => {
                 if self.phase == Phase::Established {
-                    self.rights.check_reply(pending, header.err, &body)?;
+                    (self.rights.check_reply(pending, header.err, &body))
+                        .inspect_err(|_| self.loss_kind = FailureKind::IgnoresSecret)?;
                 }
                 // For other writes, the server closes the connection. It would reject every multi until the next handshake.
                 if pending.op == OpCode::Multi.code()

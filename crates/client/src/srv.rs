@@ -13,7 +13,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::error::{Error, FailedAttempt};
+use crate::error::{Error, FailedAttempt, FailureKind};
 
 pub(crate) const SCHEME: &str = "dns-srv://";
 
@@ -67,6 +67,7 @@ fn lookup_failed(name: &str, reason: &str) -> Error {
         address: format!("{SCHEME}{name}"),
         reason: format!("the SRV lookup failed: {reason}"),
         refused: false,
+        kind: FailureKind::Unresolved,
     };
     Error::Connect {
         attempts: vec![attempt],

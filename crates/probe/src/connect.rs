@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use zooid_client::FailureKind;
 use zooid_client::{Client, Error, FailedAttempt, Options, Security, Tls};
 use zooid_health::{ProbeFailure, ServerReport, parse_srvr};
-use zooid_proto::connect_reason;
 
 use crate::transport::{USE_TLS, four_letter_word, observe, speaks_tls};
 
@@ -41,8 +41,10 @@ pub async fn connect(
     }
     if let Err(Error::Connect { attempts }) = &mut result {
         for attempt in attempts.iter_mut().filter(|attempt| !attempt.refused) {
-            if let Some(reason) = diagnose_port(address_of(attempt), security.tls.as_ref()).await {
-                attempt.reason = reason.to_owned();
+            if let Some((kind, reason)) =
+                diagnose_port(address_of(attempt), security.tls.as_ref()).await
+            {
+                (attempt.kind, attempt.reason) = (kind, reason.to_owned());
             }
         }
     }
@@ -68,15 +70,24 @@ async fn may_be_electing(attempts: &[FailedAttempt], tls: Option<&Tls>) -> bool 
 }
 
 /// Returns why a port that accepts connections grants no session, if the server reveals that.
-pub async fn diagnose_port(address: &str, tls: Option<&Tls>) -> Option<&'static str> {
+pub async fn diagnose_port(
+    address: &str,
+    tls: Option<&Tls>,
+) -> Option<(FailureKind, &'static str)> {
     let (needs_tls, text) = tokio::join!(
         async { tls.is_none() && speaks_tls(address).await },
         four_letter_word(address, "srvr", tls, DIAGNOSIS_TIMEOUT),
     );
     match text.map(|text| parse_srvr(&text)) {
-        Ok(Err(ProbeFailure::NotServing)) => Some(connect_reason::NOT_SERVING),
-        Ok(Ok(report)) => (report.mode == "read-only").then_some(connect_reason::READ_ONLY),
-        _ => needs_tls.then_some(USE_TLS),
+        Ok(Err(ProbeFailure::NotServing)) => Some((
+            FailureKind::NotServing,
+            "the server is not serving: it has no leader, is starting, or has leaderServes=no",
+        )),
+        Ok(Ok(report)) => (report.mode == "read-only").then_some((
+            FailureKind::NotServing,
+            "the server is read-only: it has no leader",
+        )),
+        _ => needs_tls.then_some((FailureKind::Tls, USE_TLS)),
     }
 }
 

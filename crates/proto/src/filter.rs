@@ -8,8 +8,24 @@ use crate::records::Id;
 
 /// A fatal filter error. The driver must close the connection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct FilterError(pub String);
+#[error("{message}")]
+#[non_exhaustive]
+pub struct FilterError {
+    /// What failed, and what to do about it.
+    pub message: String,
+    /// Whether the peer has asked for a certificate that this side does not have.
+    pub needs_certificate: bool,
+}
+
+impl FilterError {
+    /// Creates an error of no particular kind.
+    pub fn new(message: impl Into<String>) -> FilterError {
+        FilterError {
+            message: message.into(),
+            needs_certificate: false,
+        }
+    }
+}
 
 /// One end of a filtered connection.
 ///

@@ -34,7 +34,6 @@ pub mod address;
 pub mod admin;
 pub mod client;
 pub mod compression;
-pub mod connect_reason;
 mod counter_jump;
 pub mod defaults;
 pub mod error;

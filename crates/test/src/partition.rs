@@ -52,7 +52,7 @@ impl PartitionFilter {
         if is_cut {
             self.has_lost |= !bytes.is_empty();
         } else if self.has_lost {
-            return Err(FilterError("the connection was cut".into()));
+            return Err(FilterError::new("the connection was cut"));
         }
         Ok(!is_cut)
     }

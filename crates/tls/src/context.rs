@@ -470,7 +470,7 @@ fn no_name(host: &str) -> TlsError {
 }
 
 fn refuse(why: String) -> Box<dyn Filter> {
-    Box::new(FailingFilter(FilterError(why)))
+    Box::new(FailingFilter(FilterError::new(why)))
 }
 
 fn read(settings: &Settings, choice: &CryptoPolicy) -> Result<KeyMaterial, TlsError> {

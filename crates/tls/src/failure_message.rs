@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
-use zooid_proto::connect_reason::NEEDS_CERTIFICATE;
 
 use crate::certificate::{CertificateInfo, sanitize_for_log, strip_ipv6_decoration};
 
@@ -208,6 +207,13 @@ impl LocalEndpoint<'_> {
         }
     }
 
+    /// Whether the peer sends this alert because this side has presented no certificate.
+    pub(crate) fn needs_certificate(&self, alert: AlertDescription) -> bool {
+        // Java sends `BadCertificate` to a client that presents none.
+        alert == AlertDescription::CertificateRequired
+            || alert == AlertDescription::BadCertificate && self.subject.is_none()
+    }
+
     /// Explains an alert received from the peer.
     fn explain_alert(&self, alert: AlertDescription) -> String {
         let ours = self.certificate();
@@ -229,10 +235,8 @@ impl LocalEndpoint<'_> {
                 };
                 format!("the peer refuses {ours}: issue it with {usage} in its extended key usage")
             }
-            AlertDescription::CertificateRequired => NEEDS_CERTIFICATE.to_owned(),
-            // Java sends this alert to a client that presents no certificate.
-            AlertDescription::BadCertificate if self.subject.is_none() => {
-                NEEDS_CERTIFICATE.to_owned()
+            _ if self.needs_certificate(alert) => {
+                "the peer asks for a certificate: configure a key store here".to_owned()
             }
             AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
                 let names = match self.names.as_str() {

@@ -158,12 +158,20 @@ impl<E: RustlsConnection> TlsFilter<E> {
             }
         }
         let refusal = self.verifier.refusal.get().cloned();
-        self.end(refusal.unwrap_or_else(|| self.local_endpoint().failed(error)))
+        let local = self.local_endpoint();
+        let mut failure = FilterError::new(refusal.unwrap_or_else(|| local.failed(error)));
+        failure.needs_certificate =
+            matches!(error, Error::AlertReceived(alert) if local.needs_certificate(*alert));
+        self.end_with(failure)
     }
 
     fn end(&mut self, why: String) -> FilterError {
+        self.end_with(FilterError::new(why))
+    }
+
+    fn end_with(&mut self, failure: FilterError) -> FilterError {
         self.rest = Vec::new();
-        self.failure.insert(FilterError(why)).clone()
+        self.failure.insert(failure).clone()
     }
 
     fn local_endpoint(&self) -> LocalEndpoint<'_> {

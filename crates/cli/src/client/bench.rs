@@ -237,7 +237,7 @@ pub(crate) fn run(args: BenchArgs) -> anyhow::Result<ExitCode> {
     let outcome = runtime.block_on(async {
         let outcome = zooid_bench::run_with_auth(&plan, &connection.auth, report, held).await;
         if outcome.is_err()
-            && let Some(reason) = diagnose_port(&plan.server, plan.security.tls.as_ref()).await
+            && let Some((_, reason)) = diagnose_port(&plan.server, plan.security.tls.as_ref()).await
         {
             bail!("no session with {}: {reason}", plan.server);
         }

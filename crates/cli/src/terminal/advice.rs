@@ -4,20 +4,17 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use zooid_client::internal::is_srv;
-use zooid_client::{Error, ErrorCode, FailedAttempt};
+use zooid_client::{Error, ErrorCode, FailedAttempt, FailureKind};
 use zooid_options::context::ContextFile;
 use zooid_options::context_file_path;
-use zooid_proto::{connect_reason as reason, defaults};
+use zooid_proto::defaults;
 
 pub(crate) const LOG_IN: &str =
     "The ensemble requires a login: pass --sasl USER, --kerberos or an administrator's --context.";
 
-const UNRESOLVED: [&str; 2] = ["lookup", "name or service"];
-
 /// Whether a retry can help: no server accepted the connection, and some host name resolves.
 pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
-    let resolves =
-        |attempt: &FailedAttempt| !UNRESOLVED.iter().any(|word| attempt.reason.contains(word));
+    let resolves = |attempt: &FailedAttempt| attempt.kind != FailureKind::Unresolved;
     matches!(error.downcast_ref(), Some(Error::Connect { attempts }) if attempts.iter().any(resolves))
 }
 
@@ -72,30 +69,29 @@ pub(crate) fn for_attempt(attempt: &FailedAttempt) -> Option<Cow<'static, str>> 
 }
 
 fn for_reason(attempt: &FailedAttempt) -> Option<&'static str> {
-    // Literals match the text of the operating system, or of any TLS filter.
-    let says = |words: &[&str]| words.iter().any(|word| attempt.reason.contains(word));
-    Some(if is_srv(&attempt.address) {
-        "Check the name with `dig +search SRV NAME`, or list the servers as host:port."
-    } else if says(&[reason::NEEDS_CERTIFICATE]) {
-        "Pass a client certificate (--cert FILE)."
-    } else if says(&["TLS", "certificate"]) {
-        return None;
-    } else if says(&[reason::HTTP_PORT]) {
-        "Use the server's clientPort (2181 by default)."
-    } else if says(&[reason::NOT_SERVING, reason::READ_ONLY]) {
-        "An ensemble needs a majority of its voters. `zooid status` shows which members are down."
-    } else if attempt.refused {
-        "Nothing listens there. Check that the server is running (`zooid serve` starts one) and \
+    Some(match attempt.kind {
+        _ if is_srv(&attempt.address) => {
+            "Check the name with `dig +search SRV NAME`, or list the servers as host:port."
+        }
+        FailureKind::NeedsCertificate => "Pass a client certificate (--cert FILE).",
+        FailureKind::Tls => return None,
+        FailureKind::HttpPort => "Use the server's clientPort (2181 by default).",
+        FailureKind::NotServing => {
+            "An ensemble needs a majority of its voters. `zooid status` shows which members are down."
+        }
+        _ if attempt.refused => {
+            "Nothing listens there. Check that the server is running (`zooid serve` starts one) and \
          that the port is its clientPort; --server HOST:PORT names another server."
-    } else if says(&UNRESOLVED) {
-        "The host name does not resolve. Check its spelling, or use an IP address."
-    } else if says(&[reason::CLOSED, "reset"]) {
-        "The server closed the connection. Check in its log that it is serving, that the port is its \
+        }
+        FailureKind::Unresolved => {
+            "The host name does not resolve. Check its spelling, or use an IP address."
+        }
+        FailureKind::Closed => {
+            "The server closed the connection. Check in its log that it is serving, that the port is its \
          clientPort, and that this host is below maxClientCnxns and not blocked by `zooid limit`."
-    } else if says(&[reason::NO_ANSWER, reason::SASL_TIMEOUT, "timed out"]) {
-        "Check the address and any firewalls."
-    } else {
-        "Check the address and the network."
+        }
+        FailureKind::TimedOut => "Check the address and any firewalls.",
+        _ => "Check the address and the network.",
     })
 }
 

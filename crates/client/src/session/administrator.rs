@@ -116,6 +116,12 @@ impl AdminRights {
 }
 
 impl<T> Session<T> {
+    /// Returns the reason for leaving a server that ignores the secret.
+    fn ignored_secret(&mut self) -> String {
+        self.loss_kind = crate::error::FailureKind::IgnoresSecret;
+        IGNORES_SECRET.to_owned()
+    }
+
     /// Whether a reconnect would fail no request.
     pub(crate) fn is_idle(&self) -> bool {
         self.outstanding() == 0 && self.pending_auth.is_empty()
@@ -150,7 +156,7 @@ impl<T> Session<T> {
         now_ms: u64,
     ) -> Result<(), String> {
         if op == OpCode::CloseSession.code() {
-            return Err(IGNORES_SECRET.to_owned());
+            return Err(self.ignored_secret());
         }
         let is_optional = self.rights.need == RightsNeed::Optional;
         let rejections = [
@@ -159,7 +165,7 @@ impl<T> Session<T> {
         ];
         if rejections.iter().any(|it| it.code() == header.err) {
             self.rights.omits_secret = is_optional;
-            return Err(IGNORES_SECRET.to_owned());
+            return Err(self.ignored_secret());
         }
         let response = WhoAmIResponse::from_bytes(body)
             .map_err(|_| format!("no valid response to whoAmI (error code {})", header.err))?;
@@ -180,7 +186,7 @@ impl<T> Session<T> {
             // The new session may be local to this server, so the next one opens its own.
             self.send_before_queued(&Request::CloseSession(Empty {}));
         } else {
-            return Err(IGNORES_SECRET.to_owned());
+            return Err(self.ignored_secret());
         }
         Ok(())
     }

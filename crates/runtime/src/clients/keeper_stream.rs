@@ -78,7 +78,7 @@ impl KeeperStream {
         while decoded.is_empty() {
             // The connection logs the reason of a `FilterError`.
             let consumed = (self.codec.decode(&self.encoded, &mut decoded))
-                .map_err(|error| io::Error::other(FilterError(error.to_string())))?;
+                .map_err(|error| io::Error::other(FilterError::new(error.to_string())))?;
             if consumed == 0 {
                 return Ok(false);
             }

@@ -462,7 +462,7 @@ mod tests {
         }
 
         fn send(&mut self, _: &[u8], _: &mut Vec<u8>) -> Result<(), FilterError> {
-            Err(FilterError("used up".to_owned()))
+            Err(FilterError::new("used up"))
         }
 
         fn is_handshaking(&self) -> bool {

@@ -70,7 +70,7 @@ impl Filter for StandIn {
         if !self.is_agreed {
             let known = GREETING.len().min(self.partial.len());
             if self.partial[..known] != GREETING[..known] {
-                return Err(FilterError("not the greeting".to_owned()));
+                return Err(FilterError::new("not the greeting"));
             }
             if known < GREETING.len() {
                 return Ok(());

@@ -207,6 +207,7 @@ mod tests {
                 address: "h:1".into(),
                 reason: "connection refused".into(),
                 refused: true,
+                kind: zooid_client::FailureKind::Other,
             }],
         });
         assert!(text.starts_with("Cannot connect to h:1: connection refused.\n"));
