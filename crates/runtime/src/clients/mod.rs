@@ -304,7 +304,7 @@ async fn serve(
             // A disconnect is not worth logging, but a TLS error is reported nowhere else.
             let inner = error.get_ref();
             if let Some(why) = inner.and_then(|inner| inner.downcast_ref::<FilterError>()) {
-                server.handshakes.log_closed(peer, &why.0);
+                server.handshakes.log_closed(peer, &why.message);
             }
         }
         Ok(DisconnectReason::Closing(closing, first)) => {
