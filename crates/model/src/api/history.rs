@@ -64,4 +64,11 @@ pub struct HistoryChange {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub acl_version: Option<i32>,
+    /// Present if the end of the session deleted this ephemeral node.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub session_ended: bool,
+    /// The client of that session, if a member remembers it and the caller may know it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub session_client: Option<crate::api::session_history::SessionClient>,
 }

@@ -9,11 +9,30 @@ use utoipa::ToSchema;
 
 /// The ensemble, as its members report it, and the state of their data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct EnsembleHealth {
-    /// The verdict and the members.
-    #[serde(flatten)]
-    pub ensemble: Members,
+    /// When the members were polled, Unix milliseconds.
+    pub time_ms: i64,
+    /// The ID of the server that answered; null if it is standalone.
+    #[schema(required)]
+    pub own: Option<i64>,
+    /// The server ID of the leader.
+    #[schema(required)]
+    pub leader: Option<i64>,
+    /// The overall verdict.
+    pub state: EnsembleState,
+    /// Whether the ensemble serves clients.
+    pub serves: bool,
+    /// Whether quorum survives the failure of any one member.
+    pub survives_one_loss: bool,
+    /// The verdict in one line.
+    pub summary: String,
+    /// The members, by server ID.
+    pub members: Vec<Member>,
+    /// Problems that need attention.
+    pub warnings: Vec<Finding>,
+    /// Findings that do not affect the state.
+    #[serde(default)]
+    pub notes: Vec<Finding>,
     /// The state of the members' data.
     #[serde(default)]
     pub integrity: Integrity,
@@ -24,18 +43,6 @@ pub struct EnsembleHealth {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub traffic: Option<Traffic>,
-}
-
-impl EnsembleHealth {
-    /// Combines the two parts of the response.
-    pub fn new(ensemble: Members, integrity: Integrity) -> EnsembleHealth {
-        EnsembleHealth {
-            ensemble,
-            integrity,
-            servers: Vec::new(),
-            traffic: None,
-        }
-    }
 }
 
 /// One server's view of itself.
@@ -104,34 +111,6 @@ pub struct TrafficRate {
     pub labels: BTreeMap<String, String>,
     /// The rate, rounded up.
     pub per_second: u64,
-}
-
-/// The ensemble, as its members report it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Members {
-    /// When the members were polled, Unix milliseconds.
-    pub time_ms: i64,
-    /// The ID of the server that answered; null if it is standalone.
-    #[schema(required)]
-    pub own: Option<i64>,
-    /// The server ID of the leader.
-    #[schema(required)]
-    pub leader: Option<i64>,
-    /// The overall verdict.
-    pub state: EnsembleState,
-    /// Whether the ensemble serves clients.
-    pub serves: bool,
-    /// Whether quorum survives the failure of any one member.
-    pub survives_one_loss: bool,
-    /// The verdict in one line.
-    pub summary: String,
-    /// The members, by server ID.
-    pub members: Vec<Member>,
-    /// Problems that need attention.
-    pub warnings: Vec<Finding>,
-    /// Findings that do not affect the state.
-    #[serde(default)]
-    pub notes: Vec<Finding>,
 }
 
 /// The overall health of an ensemble.

@@ -58,6 +58,8 @@ pub struct Session {
     /// Its user names. Null unless the caller is an administrator and the client is connected to this server.
     #[schema(required)]
     pub identities: Option<Vec<String>>,
+    /// The recent rate of requests and pings, if known.
+    pub requests_per_second: Option<u64>,
     /// What the session owns.
     #[serde(flatten)]
     pub details: Option<SessionDetails>,

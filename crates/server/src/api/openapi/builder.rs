@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
-use utoipa::openapi::schema::SchemaType;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{
     ComponentsBuilder, Content, HttpMethod, InfoBuilder, License, Object, ObjectBuilder, OpenApi,
@@ -25,27 +24,6 @@ pub(super) struct Document {
 }
 
 impl Document {
-    /// Adds a nullable integer to a registered schema with flattened fields, whose released type cannot grow.
-    pub(super) fn add_count(&mut self, schema: &str, key: &str, description: &str) {
-        let Some(RefOr::T(Schema::AllOf(all))) = self.schemas.get_mut(schema) else {
-            unreachable!("{schema} is registered, and has flattened fields");
-        };
-        let kind = SchemaType::from_iter([Type::Integer, Type::Null]);
-        let count = ObjectBuilder::new()
-            .schema_type(kind)
-            .description(Some(description));
-        all.items
-            .push(ObjectBuilder::new().property(key, count).into());
-    }
-
-    /// Adds an optional key to a registered schema, whose released type cannot grow.
-    pub(super) fn add_key(&mut self, schema: &str, key: &str, value: impl Into<RefOr<Schema>>) {
-        let Some(RefOr::T(Schema::Object(object))) = self.schemas.get_mut(schema) else {
-            unreachable!("{schema} is registered as a plain struct");
-        };
-        object.properties.insert(key.to_owned(), value.into());
-    }
-
     /// Registers a type and the types that it contains, and returns a reference to it.
     pub(super) fn schema<T: ToSchema>(&mut self) -> RefOr<Schema> {
         let mut schemas = vec![(T::name().into_owned(), T::schema())];

@@ -26,7 +26,7 @@ use zooid_model::api::nodes::{
     WrittenNode,
 };
 use zooid_model::api::recipes::Recipes;
-use zooid_model::api::session_history::{SessionClient, SessionHistory};
+use zooid_model::api::session_history::SessionHistory;
 use zooid_model::api::sessions::{Session, Sessions};
 
 const BYTES: &str = "application/octet-stream";
@@ -216,10 +216,6 @@ fn changes(document: &mut Document) {
         document.add(Get, path, history);
     }
 
-    let client = document.schema::<SessionClient>();
-    document.add_key("HistoryChange", "session_client", client);
-    document.add_key("HistoryChange", "session_ended", boolean().description(Some("Present if the end of the session deleted this ephemeral node.")));
-
     let replay = operation("Replay this member's log, as `zooid log`, `show`, `diff` and `undo` do")
         .parameter(query("view", one_of(&["log", "transaction", "nodes", "diff", "undo"]), "The default is `log`. `undo` lists all that a revert needs, or fails; it changes nothing."))
         .parameter(query("path", array_of(string()), "The node or subtree. The default is `/`. Only `undo` accepts several."))
@@ -249,8 +245,6 @@ fn sessions_and_recipes(document: &mut Document) {
         .parameter(id())
         .response("200", document.json::<Session>("The session"));
     document.add(Get, "/v1/sessions/{id}", get);
-    document.add_count("Session", "requests_per_second", "The recent rate of requests and pings, if known.");
-
     let history = operation("Get the history of a live or ended session")
         .description(Some("Requires an administrator. The other members are asked only for one with a secret from `zooid admin add`."))
         .parameter(id())

@@ -60,11 +60,7 @@ impl MembersView {
             }
         }
         let verdict = survey.evaluate();
-        let mut response = wire::EnsembleHealth::new(
-            describe(server, &survey, &verdict, now_ms),
-            survey.integrity(),
-        );
-        response.servers = survey.server_views(&verdict);
+        let mut response = describe(server, &survey, &verdict, now_ms);
         if with_traffic {
             cluster::add_traffic(server, &mut survey).await;
             response.traffic = Some(survey.traffic());
@@ -74,7 +70,12 @@ impl MembersView {
     }
 }
 
-fn describe(server: &Server, survey: &Survey, verdict: &Verdict, now_ms: i64) -> wire::Members {
+fn describe(
+    server: &Server,
+    survey: &Survey,
+    verdict: &Verdict,
+    now_ms: i64,
+) -> wire::EnsembleHealth {
     let located = survey.members().map(|one| (one.id, Some(one)));
     let unlocated = survey.unknown().iter().map(|id| (Some(*id), None));
     let mut members: Vec<wire::Member> = (located.chain(unlocated).zip(&verdict.members))
@@ -88,7 +89,7 @@ fn describe(server: &Server, survey: &Survey, verdict: &Verdict, now_ms: i64) ->
     };
     let status = server.member_state().map(|seen| seen.status);
     let reported_leader = survey.leader().and_then(|(leader, _)| leader.id);
-    wire::Members {
+    wire::EnsembleHealth {
         time_ms: now_ms,
         own: status.as_ref().map(|status| status.sid),
         // A leader with `leaderServes=no` gives no report.
@@ -104,6 +105,9 @@ fn describe(server: &Server, survey: &Survey, verdict: &Verdict, now_ms: i64) ->
         warnings: verdict.warnings().map(finding).collect(),
         notes: verdict.notes().map(finding).collect(),
         summary: verdict.summary.clone(),
+        integrity: survey.integrity(),
+        servers: survey.server_views(verdict),
+        traffic: None,
     }
 }
 

@@ -164,14 +164,11 @@ async fn list_sessions(
     let peers = peers_in_scope(&context, &state, &query).await?;
     respond(context, move |server, _| {
         let mut page = sessions::page(server, after, limit, shows_users);
-        let sessions = page
-            .sessions
-            .drain(..)
+        page.sessions = std::mem::take(&mut page.sessions)
+            .into_iter()
             .map(|one| peers.describe(server, one))
             .collect();
         page.unavailable.clone_from(&peers.unavailable);
-        let mut page = serde_json::json!(page);
-        page["sessions"] = sessions;
         Ok(page)
     })
     .await
@@ -347,11 +344,7 @@ async fn list_backups(
         }
     };
     let Some(at) = at else {
-        let members = state
-            .members
-            .show(&context.api.server, false)
-            .await
-            .ensemble;
+        let members = state.members.show(&context.api.server, false).await;
         let mut findings = members.warnings.into_iter().chain(members.notes);
         let finding = findings.find(|it| it.about == "backup");
         let finding = finding.map(|it| format!("{}: {}", it.text, it.advice));

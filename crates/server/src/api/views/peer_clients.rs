@@ -75,20 +75,19 @@ impl PeerClients {
         }
     }
 
-    /// Returns a session as JSON, with its request rate. The released `Session` has no field for that.
-    pub(super) fn describe(&self, server: &Server, mut session: Session) -> serde_json::Value {
+    /// Completes a session, and adds its request rate.
+    pub(super) fn describe(&self, server: &Server, mut session: Session) -> Session {
         self.complete_session(&mut session);
         let id = session.session.0;
-        let rate = match server.shared.sessions.get(id).and_then(|it| it.handle()) {
-            Some(link) => Some(link.requests_per_second(server.clock.now().mono_ms)),
-            None => self
-                .sessions
-                .get(&id)
-                .and_then(|(_, it)| it.requests_per_second),
-        };
-        let mut json = serde_json::json!(session);
-        json["requests_per_second"] = rate.into();
-        json
+        session.requests_per_second =
+            match server.shared.sessions.get(id).and_then(|it| it.handle()) {
+                Some(link) => Some(link.requests_per_second(server.clock.now().mono_ms)),
+                None => self
+                    .sessions
+                    .get(&id)
+                    .and_then(|(_, it)| it.requests_per_second),
+            };
+        session
     }
 
     /// Fills in what this server does not know about a session.

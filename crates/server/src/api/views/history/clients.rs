@@ -1,20 +1,20 @@
 //! Adds the client of each change to a response for an administrator.
 
-use super::HistoryPage;
 use crate::api::context::RequestContext;
 use crate::api::views::{is_administrator, session_history};
 use std::collections::HashSet;
 use zooid_health::MAX_SESSIONS;
 use zooid_history::{ReplayRecord, ReplayResult};
+use zooid_model::api::history::History;
 use zooid_model::api::session_history::SessionClient;
 use zooid_model::id::HexId;
 
 /// The session and the time of a change, and the field for its client.
 type ClientSlot<'a> = (HexId, i64, &'a mut Option<SessionClient>);
 
-pub(in crate::api::views) async fn name_in_page(context: &RequestContext, page: &mut HistoryPage) {
+pub(in crate::api::views) async fn name_in_page(context: &RequestContext, page: &mut History) {
     let changes = page.changes.iter_mut();
-    let slots = changes.map(|it| (it.change.session, it.change.time_ms, &mut it.session_client));
+    let slots = changes.map(|it| (it.session, it.time_ms, &mut it.session_client));
     fill(context, slots.collect()).await;
 }
 

@@ -18,15 +18,14 @@ use crate::api::visibility::ReadPermissions;
 use acl_history::{AclHistoryEvent, NodeIncarnation};
 use changes::{Change, Changes, MAX_DATA_BYTES, Operation};
 use parking_lot::Mutex;
-use serde::Serialize;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 use zooid_history::{NodeTracker, ReadError, Segment, Storage};
 use zooid_http::axum::http::StatusCode;
 use zooid_model::api::changes::ChangeKind;
+use zooid_model::api::history::History;
 use zooid_model::api::history::HistoryChange;
-use zooid_model::api::session_history::SessionClient;
 use zooid_model::api::{AclEntry, Encoding};
 use zooid_model::id::HexId;
 use zooid_node::auth::{SUPER, user_of};
@@ -43,26 +42,6 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Searches whose position is remembered.
 const MAX_CHECKPOINTS: usize = 1_000;
-
-/// The released [`History`](zooid_model::api::history::History), whose changes have gained keys.
-#[derive(Serialize)]
-pub(super) struct HistoryPage {
-    path: String,
-    changes: Vec<PageEntry>,
-    next: Option<HexId>,
-    known_from: HexId,
-    trouble: Option<String>,
-}
-
-#[derive(Serialize)]
-struct PageEntry {
-    #[serde(flatten)]
-    change: HistoryChange,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    session_ended: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    session_client: Option<SessionClient>,
-}
 
 /// Where searches stopped, so that the next page need not read the newer transactions again.
 #[derive(Default)]
@@ -203,7 +182,7 @@ pub(super) fn page(
     path: &str,
     before: Option<i64>,
     limit: usize,
-) -> Result<HistoryPage, Problem> {
+) -> Result<History, Problem> {
     let scope = VisibleRange::of(server, visibility, path)?;
     let committed = feed::committed(&server.shared).unwrap_or(0).min(scope.zxid);
     let upto = before.map_or(committed, |before| committed.min(before.saturating_sub(1)));
@@ -244,15 +223,11 @@ pub(super) fn page(
     let known_from = search.next_page.unwrap_or(search.cursor).position.min(upto) + 1;
     let has_next = search.next_page.is_some() && search.scope.extends_before(known_from);
     let visible = search.found.iter().filter(|found| search.scope.has(found));
-    let changes = Vec::from_iter(visible.map(|found| PageEntry {
-        change: show(server, found),
-        session_ended: found.change.session_ended && found.is_readable(),
-        session_client: None,
-    }));
+    let changes = Vec::from_iter(visible.map(|found| show(server, found)));
     if search.scope.is_orphan && changes.is_empty() && !has_next && before.is_none() {
         return Err(ErrorCode::NoNode.into());
     }
-    Ok(HistoryPage {
+    Ok(History {
         path: path.to_owned(),
         changes,
         next: has_next.then_some(HexId(known_from)),
@@ -412,6 +387,8 @@ fn show(server: &Server, found: &SearchMatch) -> HistoryChange {
         ..entry.into()
     };
     HistoryChange {
+        session_ended: change.session_ended && found.is_readable(),
+        session_client: None,
         zxid: HexId(change.zxid),
         time_ms: change.time_ms,
         session: HexId(session),

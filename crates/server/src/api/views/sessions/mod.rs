@@ -82,6 +82,7 @@ fn summary(server: &Server, id: i64, shows_users: bool) -> Option<api::Session> 
         names.collect::<Vec<String>>()
     });
     Some(api::Session {
+        requests_per_second: None,
         session: HexId(id),
         client: handle.as_ref().map(|handle| handle.peer.to_string()),
         since_ms: handle.as_ref().map(|handle| handle.since_ms),
