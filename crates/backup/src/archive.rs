@@ -1,9 +1,6 @@
 //! The public handle to a backup location.
 //!
-//! A *timeline* is one continuous history in a backup: snapshots, log *segments*, and a *checkpoint* (`mark`) that records how
-//! far it is complete. The *catalog* says what can be restored, and a *chain* is the objects that restore one point. A
-//! *fingerprint* (a transaction's time and checksum) and the *epoch history* (how each epoch began) distinguish ensembles
-//! that use the same zxids. A checkpoint's *details* describe the whole timeline: its epoch history, encryption keys and gaps.
+//! A checkpoint's *details* describe the whole timeline: its epoch history, encryption keys and gaps.
 
 use crate::catalog::{Catalog, RestoreChain, Retention, TimelineCheckpoint, TimelineEntry};
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};

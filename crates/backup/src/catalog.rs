@@ -1,13 +1,4 @@
 //! Determines what can be restored from the object names, without reading the objects.
-//!
-//! - A *timeline* is one continuous history in a backup. A restored or different ensemble starts a new one.
-//! - A *segment* (`pieces`) has the transactions after `zxid()`, through `upto()`. The writer merges short segments into a long
-//!   one, which *supersedes* them, so segments can overlap.
-//! - A snapshot's *fuzzy window* is the range `zxid()..=upto()` that Apache ZooKeeper applied while writing it. Replay starts
-//!   after `zxid()`, and the state is consistent only from `upto()`.
-//! - A *span* is a range of restorable points: a snapshot and the gapless log after it. A *chain* is the objects for one point.
-//! - The *checkpoint* (`mark`) is the writer's record of how far the timeline is complete.
-//! - A *base* is a snapshot from which a restore starts. For retention, it is the oldest one that stays.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,8 +1,6 @@
 //! Finds the gaps and conflicts in a listing of log segments, in memory that does not grow with the listing.
 //!
-//! A segment has the transactions after the zxid `after` (`zxid()`), from `first` through `last` (`upto()`). Segments can
-//! overlap, because short ones are merged into long ones. A *group* is a run of overlapping segments. A *conflict* is a
-//! contradiction between two names, which shows that two ensembles have written the same timeline (one history in a backup).
+//! A segment has the transactions after the zxid `after` (`zxid()`), from `first` through `last` (`upto()`).
 
 use serde::{Deserialize, Serialize};
 

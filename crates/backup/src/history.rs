@@ -1,12 +1,6 @@
 //! Reads an ensemble's history from a backup, holding one log segment in memory at a time.
 //!
-//! - A *timeline* is one continuous history in a backup. It is *continued* if another one with the same history supersedes it, as
-//!   after a change of keys, or when two members have each begun one.
-//! - A *segment* (`Piece`) has the transactions after `zxid()`, through `upto()`. Segments can overlap.
 //! - For a snapshot, that range is its fuzzy window: replay starts after `zxid()`, and is consistent only from `upto()`.
-//! - A *fork* is a restore or recovery, which *abandons* the zxids after the point that it keeps, and starts a new timeline.
-//! - The *lineage* of a data directory records its forks and abandoned zxids.
-//! - A *fingerprint* is a transaction's time and checksum, which distinguish ensembles that use the same zxids.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

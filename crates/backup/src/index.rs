@@ -1,10 +1,5 @@
 //! Lists a backup location: as a whole for a catalog, or in parts whose cost does not grow with its age.
 //!
-//! - A *timeline* is one continuous history in a backup, and has one directory. The *catalog* says what each can restore.
-//! - Its *checkpoint* (`mark`) records how far it is complete. Earlier releases store that in an object named `mark`.
-//! - A log *segment* (`Piece`) has the transactions after `zxid()`, through `upto()`. Segments can overlap, because short
-//!   ones are merged into long ones. Their names sort by their first transaction.
-//! - For a snapshot, that range is its *fuzzy window*: replay starts after `zxid()`, and is consistent only from `upto()`.
 //! - A *foreign* name is one that is not part of a backup.
 
 use std::collections::{BTreeMap, BTreeSet};

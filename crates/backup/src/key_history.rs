@@ -1,8 +1,8 @@
 //! Records which keys each range of a timeline needs. An age file does not name its recipients, so a writer with
 //! only a public key cannot learn that from the objects.
 //!
-//! A *timeline* is one continuous history in a backup, and its *checkpoint* stores this record. A *recipient* is a public key.
-//! After a change of keys, a restore still needs the old ones until a snapshot with the new ones is stored.
+//! A timeline's checkpoint stores this record. After a change of keys, a restore still needs the old ones until a snapshot
+//! with the new ones is stored.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -14,6 +14,34 @@
 //! - [`restored_from`]: whether a data directory was restored from a backup
 //!
 //! The default features `cloud` and `encryption` add object stores and age encryption.
+//!
+//! # Terms
+//!
+//! - The *location* is the directory or bucket of the backup. The *catalog* says what can be restored from it.
+//! - A *timeline* is one continuous history there: snapshots, log segments and checkpoints. A restored or different
+//!   ensemble starts a new one. Names begin with the start time, so older timelines sort first.
+//! - A *checkpoint* records a timeline's last zxid, its time and its writer (together the `mark`). It is *complete* if the
+//!   stored snapshots and log restore everything up to that time.
+//! - A timeline is *open* until a writer *closes* it by naming its successor in the checkpoint. It is *continued* if that
+//!   successor has the same history, as after a change of keys, or when two members have each begun one.
+//! - A *segment* (`Piece`) has the transactions in `(zxid(), upto()]`. The writer merges short segments into a long one,
+//!   which *supersedes* them. A *group* is a run of overlapping segments.
+//! - For a snapshot, that range is its *fuzzy window*: replay starts after `zxid()`, and is consistent only from `upto()`.
+//! - A *base* is a snapshot from which a restore starts; for retention, the oldest one that stays. A *span* is a snapshot
+//!   and the gapless log after it. A *chain* is the snapshot and segments that restore one point.
+//! - A *gap* is a range of zxids `(after, upto]` that is missing from the backup.
+//! - A *predecessor* is the same ensemble's previous timeline, with the gap between its end and this timeline's first
+//!   snapshot. That gap is *open* until the snapshot is stored.
+//! - A *fingerprint* is a transaction's time and checksum, and a *position* is a zxid with its fingerprint, if that is
+//!   known. The *epoch history* records the forks, the first transaction of each epoch, and the zxid before it. Both
+//!   distinguish ensembles that use the same zxids.
+//! - A *fork* is a restore or a recovery from quorum loss. It resumes at counter 0 of a much later epoch, and *abandons*
+//!   the zxids after the point that it keeps, as a truncation does. A *renewal* is a jump of at least 65,536 epochs, which
+//!   elections practically never make. A data directory's *lineage* is its epoch history, with the forks in its
+//!   `zooid-lineage` file.
+//! - A *clone* is an ensemble started from a copy of another's data. It reuses zxids for other transactions, without a
+//!   fork.
+//! - A *conflict* is a contradiction between objects, which shows that two ensembles have written the same timeline.
 
 mod archive;
 mod bucket_url;

@@ -7,12 +7,6 @@
 //! - A wiped or cloned ensemble reuses zxids. A [`TxnFingerprint`] distinguishes its transactions.
 //!
 //! Terms:
-//!
-//! - A *fork* is a restore or recovery. It keeps the history through `last_zxid`, and resumes at counter 0 of a later epoch.
-//!   The zxids in between are *abandoned*. Each fork starts a new *timeline*.
-//! - A *renewal* is a jump of at least [`RENEWED_EPOCHS`] epochs, which a fork makes and elections practically never do.
-//! - A *lineage* is the epoch history of one data directory, with the forks that earlier releases recorded in a separate file.
-//! - The *restore marker* is the file in which a restore lists the snapshots and logs that it wrote.
 
 use std::fmt;
 use std::io::ErrorKind;

@@ -9,8 +9,8 @@
 //! Without `.zst` and `.age`, these are valid log and snapshot names for Apache ZooKeeper, which
 //! reads the zxid from between the first two dots and the compression from the suffix.
 //!
-//! A *timeline* is one continuous history in a backup, and `mark` records its progress for earlier releases. The other
-//! fields are those of [`BackupObjectKind`]. `SUM` is the CRC-32 of the original file.
+//! `mark` is the timeline's legacy checkpoint. The other fields are those of [`BackupObjectKind`]. `SUM` is the CRC-32 of
+//! the original file.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;

@@ -1,9 +1,6 @@
 //! Lists the part of a backup location that restoring one point needs.
 //!
-//! A *timeline* is one continuous history in a backup, and its *checkpoint* (`mark`) records how far it is complete. A log
-//! *segment* has the transactions after `zxid()`, through `upto()`. For a snapshot, that range is its *fuzzy window*, whose log
-//! a restore must replay. A *conflict* is a contradiction between segments of two ensembles. The *outline* is a catalog that
-//! has one entry for each gapless range instead of each segment.
+//! The *outline* is a catalog that has one entry for each gapless range instead of each segment.
 
 use std::ops::ControlFlow;
 

@@ -1,8 +1,7 @@
 //! Streams and verifies stored snapshots and log segments.
 //!
-//! A *chain* is the snapshot and the log segments that restore one point. A segment has the transactions after `zxid()`, and
-//! segments can overlap. An object's name has the CRC-32 of its contents, and a segment's also its last zxid. A *timeline* is
-//! one continuous history in a backup, which only one ensemble should write.
+//! An object's name has the CRC-32 of its contents, and a segment's also its last zxid. Only one ensemble should write a
+//! timeline.
 
 use crate::catalog::RestoreChain;
 use crate::error::BackupError;

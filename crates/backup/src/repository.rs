@@ -1,8 +1,7 @@
 //! Reads and writes the objects at a backup location, with compression and encryption.
 //!
-//! A *timeline* is one continuous history in a backup. A snapshot's *fuzzy window* is the range of transactions that Apache
-//! ZooKeeper applied while writing it. An object's name has the checksum of its plaintext. An encrypted snapshot also has a
-//! *checksum object* with that of its ciphertext, so that a server with only the public key can verify it.
+//! An object's name has the checksum of its plaintext. An encrypted snapshot also has a *checksum object* with that of its
+//! ciphertext, so that a server with only the public key can verify it.
 
 use crate::checkpoint_store::CheckpointStore;
 use crate::error::{BackupError, IoAction, has_cause};

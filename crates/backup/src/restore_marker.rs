@@ -1,6 +1,6 @@
 //! Distinguishes a restored data directory from those of the original ensemble.
 //!
-//! A *timeline* is one continuous history in a backup. The *marker* is the file [`RESTORED`].
+//! The *marker* is the file [`RESTORED`], in which a restore lists the snapshots and logs that it wrote.
 
 use crate::names::Timeline;
 use serde::Deserialize;

@@ -2,15 +2,10 @@
 //!
 //! The log is read as a stream, so only the snapshots are held in memory.
 //!
-//! - A *timeline* is one continuous history in a backup: snapshots, and log *segments* that may overlap.
-//! - The *base* is the oldest snapshot that is retained. What precedes it has expired.
-//! - A snapshot's *fuzzy window* is the range `zxid()..=upto()` that Apache ZooKeeper applied while writing it. The snapshot
-//!   is usable only with the log of that range. A segment has the transactions after `zxid()`, through `upto()`.
-//! - The writer merges short segments into a long one, which *supersedes* them. They are deleted after a grace period.
-//! - A *group* is a run of segments that overlap each other, such as a merged segment and its parts.
+//! - Superseded segments are deleted after a grace period.
 //! - The *coverage* ([`LogCoverage`]) tracks the end and the gaps of the segments added so far. Its `add` returns the previous
 //!   group when a segment starts a new one, and otherwise nothing. `end_group` returns the last group.
-//! - A *checkpoint* records how far a timeline is complete. Each update is a new object, so the old ones are deleted too.
+//! - Each checkpoint is a new object, so the old ones are deleted too.
 //! - An *immutable* bucket locks each object against deletion for a fixed time after its upload.
 
 use std::io::ErrorKind;

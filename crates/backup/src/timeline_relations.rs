@@ -1,13 +1,5 @@
 //! Compares the timelines of one location: which of them a restore point can mean, and what is missing between them.
 //!
-//! - A *timeline* is one continuous history in a backup. Its name starts with its start time, so older names sort first.
-//! - Its *spans* are its restorable ranges, and its *checkpoint* (`mark`) records how far it is complete.
-//! - It is *continued* if its last, *closing* checkpoint names another timeline that supersedes it.
-//! - A *fork* is a restore or recovery. The *epoch history* in a checkpoint records the forks, and how each epoch began.
-//! - A *clone* is an ensemble started from a copy of another's data. It reuses that ensemble's zxids without a fork.
-//! - A *chain* is the snapshot and log segments (`pieces`) that restore one point.
-//! - A *predecessor* is the same ensemble's previous timeline. A checkpoint records it with the *gap* between the two: the zxids
-//!   `(after, upto]` that neither has.
 //! - A timeline is *recent* for a week ([`TIMELINE_AMBIGUITY_MS`]) after its last write: its ensemble may have just failed.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,4 @@
 //! Restores a backup into an Apache ZooKeeper data directory.
-//!
-//! A *chain* is the snapshot and the log segments that restore one point.
 
 use crate::catalog::RestoreChain;
 use crate::error::BackupError;

@@ -16,6 +16,24 @@
 //! | `load` | the configuration at a start |
 //! | `reload` | the next configuration of a running server |
 //! | `reports` | the comparison with Apache ZooKeeper, and the reference |
+//!
+//! # Terms
+//!
+//! - The *policy* holds the settings, users and subtree ACLs that commands have set for all members. It is replicated with
+//!   the data.
+//! - The *operator's files* are `zoo.cfg` and the password file. A *name* is the key of a setting, or a user, and a *line*
+//!   is its value in those files. A name is *held* if the policy has an entry that replaces the line.
+//! - An *override* is a value that replaces a line: the policy's, or a *local* one of this member alone. A local override
+//!   precedes the policy, which precedes the line.
+//! - The server's *own files* in `dataDir` have the *saved values*. *The overrides*, `zooid.overrides.cfg`, have the
+//!   settings. `zooid.users` has all users in force, and the overrides name it as the password file while it is in use.
+//! - A *marker* is a comment in a file with the ID and the version of the policy that the file includes. To *settle* a
+//!   committed policy is to turn the values in force into the saved values, which changes no value in force.
+//! - An *edit* is a line that differs from its *fingerprint*, the hash that the server saved when it last read the line. An
+//!   edit of a held name is *pending*: it is a local override until it is undone or the policy changes that name, as it
+//!   does once all members have the edit. Its *original* is the fingerprint and the saved value before it.
+//! - *Layers* are the lines, fingerprints, saved values and originals of either the settings or the users.
+//! - The *decoy* is the nameless line of a password file, with which SASL answers unknown users as if they existed.
 
 pub mod container;
 mod keys;

@@ -22,6 +22,9 @@
 //! For a write, `conn` submits the request, and [`core::ServerCore`] prepares a transaction for the log.
 //! Once the transaction is durable, the core applies it under the tree's write lock and posts the
 //! watch events and the reply to mailboxes. The driver then wakes those connections.
+//!
+//! The *policy* has the users, settings and subtree ACLs that commands have set for all members; a znode stores it.
+//! *Another leader* is one that runs Apache ZooKeeper.
 
 mod access;
 mod clients;

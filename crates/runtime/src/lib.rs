@@ -1,4 +1,24 @@
 //! The server runtime: sockets, threads, clocks and disk I/O. [`startup::run`] assembles a server from the other folders.
+//!
+//! # Terms
+//!
+//! `zooid_config` defines the policy, lines, edits and overrides. `settings` and `control` also use these:
+//!
+//! - The *engine* is `zooid_node`, which applies the policy in memory and holds the configuration in force.
+//! - The policy's *secret* is a random key from its first commit. A value's *fingerprint* is a short hash, keyed with the
+//!   secret, by which members compare values without revealing them.
+//! - A *local change* is a local override. A line is *overridden* if another value is in force.
+//! - An *adoption* commits to the policy the overrides and edits that all members have, so that a new member gets them too.
+//! - A member's *sources* are the operator's lines and its own files. Its *saved version* is the policy version that those
+//!   files include, or 0. It takes only a higher one as a later change.
+//! - A *plan* describes what a reload would do on one member. The plan's fingerprint shows when it is out of date.
+//! - A *pass* is one call of `reconcile`. A *stamp* is the metadata by which it detects a changed file without reading it.
+//! - The *summary*, `Server::access`, caches the member's users, access rules, local overrides, pending edits and file
+//!   errors between passes, for `zooid status` and the metrics.
+//! - A member is *closed* if it cannot apply the policy's access rules. It then admits only administrators.
+//! - An *old password* stays valid beside the new one after a rotation, until it is discarded.
+//! - A *subtree ACL*, or rule, is an ACL that each request in a subtree must pass, besides the ACL of its node. A path can
+//!   have an *enforced* rule and a *trial*, whose denials are only counted.
 
 pub mod admin;
 pub mod backup;

@@ -1,27 +1,5 @@
 //! Performs the I/O of a member's rounds: reads the location, asks the state machine, and executes its step.
 //!
-//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
-//! - The *location* is the directory or bucket of the backup. A *timeline* is one continuous history there: snapshots, log segments
-//!   and checkpoints. Timeline names begin with the start time, so a smaller name is an older timeline.
-//! - A *checkpoint* records a timeline's last zxid, its time and its writer (together the `mark`).
-//! - A *head* is a timeline's newest checkpoint, with its `Relation` to the local history: `Own`, `Foreign`, `Unknown` (no
-//!   evidence) or `Ahead` (beyond the local commits).
-//! - The *writer* is the member that uploads. It holds the *lease* by storing checkpoints with its writer ID. The others are on
-//!   *standby*, and *claim* an expired lease by storing the checkpoint with their own ID.
-//! - A *clone* is an ensemble started from a copy of another's data. It reuses zxids for other transactions.
-//! - *Twins* are two timelines that members of one ensemble have begun at the same time.
-//! - A *gap* is a range of zxids `(after, upto]` that the backup lacks.
-//! - A *predecessor* is the previous timeline of the same ensemble, with the gap between its end and this timeline's first
-//!   snapshot. That gap is *open* until the snapshot is stored.
-//! - The *inventory* is what the member knows of the timeline's objects. Its `contents` (newest snapshot, gaps, predecessor) are
-//!   the part that checkpoints record.
-//! - *Keys* are the backup's encryption keys. A checkpoint records which keys each range of the timeline needs.
-//! - A *fingerprint* is a transaction's time and checksum, which tell apart two transactions with the same zxid.
-//! - A *position* is a zxid with its fingerprint, if that is known.
-//! - An *epoch history* records the first transaction of each epoch, and the zxid before it. It can show whether a position is in
-//!   the local history when the log cannot.
-//! - To *close* a timeline is to name its successor in the checkpoint. No member continues it afterwards.
-//! - To *release* local log is to let the server's purge delete it. A checkpoint with the writer ID `RELEASED` gives up the lease.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use super::findings::Findings;

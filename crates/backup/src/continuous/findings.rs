@@ -1,7 +1,5 @@
 //! Keeps what a member has learned about the backup location, beyond the state of its own timeline.
 //!
-//! - The *location* is the directory or bucket of the backup. A *timeline* is one continuous history there: snapshots, log segments
-//!   and checkpoints. Timeline names begin with the start time, so a smaller name is an older timeline.
 //! - A *routine listing* is the periodic look at the other timelines by a member that has one. A search lists all of them.
 
 use crate::checkpoint::Predecessor;

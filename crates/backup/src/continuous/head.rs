@@ -1,21 +1,5 @@
 //! Describes the end of each timeline at the location, and draws conclusions from comparing them.
 //!
-//! - The *location* is the directory or bucket of the backup. A *timeline* is one continuous history there: snapshots, log segments
-//!   and checkpoints. Timeline names begin with the start time, so a smaller name is an older timeline.
-//! - A *checkpoint* records a timeline's last zxid, its time and its writer (together the `mark`). It is *complete* if the stored
-//!   snapshots and log restore everything up to that time.
-//! - A *head* is a timeline's newest checkpoint, with its `Relation` to the local history: `Own`, `Foreign`, `Unknown` (no
-//!   evidence) or `Ahead` (beyond the local commits).
-//! - A timeline is *open* until a writer *closes* it by naming its successor in the checkpoint.
-//! - A *clone* is an ensemble started from a copy of another's data. It reuses zxids for other transactions.
-//! - *Twins* are two timelines that members of one ensemble have begun at the same time.
-//! - A *gap* is a range of zxids `(after, upto]` that the backup lacks.
-//! - A *predecessor* is the previous timeline of the same ensemble, with the gap between its end and this timeline's first
-//!   snapshot. That gap is *open* until the snapshot is stored.
-//! - An *epoch history* records the first transaction of each epoch, and the zxid before it.
-//! - A *fingerprint* is a transaction's time and checksum, which tell apart two transactions with the same zxid.
-//! - The writer holds a *lease* on its timeline, which it *renews* by storing the checkpoint again with a later time.
-//! - The *tool* is the `zooid backup` command, which also writes checkpoints, but takes no lease.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use super::lease::{ArchiverTiming, released_checkpoint};

@@ -1,13 +1,4 @@
 //! Defines what the rounds of the backup need from a server and from the storage.
-//!
-//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
-//! - The *location* is the directory or bucket of the backup. A *timeline* is one continuous history there: snapshots, log segments
-//!   and checkpoints. Timeline names begin with the start time, so a smaller name is an older timeline.
-//! - A *checkpoint* records a timeline's last zxid, its time and its writer (together the `mark`). It is *complete* if the stored
-//!   snapshots and log restore everything up to that time.
-//! - A *gap* is a range of zxids `(after, upto]` that the backup lacks.
-//! - A *fingerprint* is a transaction's time and checksum, which tell apart two transactions with the same zxid.
-//! - A *retention pass* is the writer's hourly job that lists the whole timeline and deletes expired objects.
 
 use super::member::BackupMember;
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};

@@ -1,19 +1,7 @@
 //! Follows the objects of one timeline by listing only its end, and fills its gaps from the local log.
 //!
-//! - The *location* is the directory or bucket of the backup. A *timeline* is one continuous history there: snapshots, log segments
-//!   and checkpoints. Timeline names begin with the start time, so a smaller name is an older timeline.
-//! - A log *segment* has the transactions in `(zxid(), upto()]`. Listings are ordered, and bounded, by `zxid()`.
-//! - A *gap* is a range of zxids `(after, upto]` that the backup lacks.
-//! - A *predecessor* is the previous timeline of the same ensemble, with the gap between its end and this timeline's first
-//!   snapshot. That gap is *open* until the snapshot is stored.
+//! - Listings are ordered, and bounded, by a segment's `zxid()`.
 //! - A *loss* is the disappearance of all snapshots. It is recorded as a predecessor that names the timeline itself.
-//! - A *head* is a timeline's newest checkpoint, with its relation to the local history.
-//! - The *writer* is the member that uploads. It holds the *lease*, which keeps the other members from writing checkpoints.
-//! - A *conflict* means that another ensemble has added objects to the timeline.
-//! - A *retention pass* is the writer's hourly job that lists the whole timeline and deletes expired objects.
-//! - *Keys* are the backup's encryption keys. A checkpoint records which keys each range of the timeline needs.
-//! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
-//!   first transaction.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use zooid_proto::zxid::counter;

@@ -2,13 +2,6 @@
 //!
 //! A writer renews the checkpoint in each round. Clocks of different machines are never compared.
 //!
-//! - A *timeline* is one continuous history in the backup: snapshots, log segments and checkpoints.
-//! - A *checkpoint* records a timeline's last zxid, its time and its writer (together the `mark`). To *renew* it is to store it
-//!   again with a later time.
-//! - The *writer* is the member that uploads. It holds the *lease* by storing checkpoints with its writer ID. The others are on
-//!   *standby*, and *claim* an expired lease by storing the checkpoint with their own ID.
-//! - A *clone* is an ensemble started from a copy of another's data. It reuses zxids for other transactions.
-//! - A *gap* is a range of zxids `(after, upto]` that the backup lacks.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use super::member::{ArchiverOptions, BackupMember};

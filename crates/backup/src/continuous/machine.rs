@@ -11,17 +11,7 @@
 //!
 //! The three states on the right exist only within a [`TrackedTimeline`], and only `Writing` has a writer.
 //!
-//! - The *location* is the directory or bucket of the backup. A *timeline* is one continuous history there: snapshots, log segments
-//!   and checkpoints. Timeline names begin with the start time, so a smaller name is an older timeline.
-//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
-//! - A *head* is a timeline's newest checkpoint, with its `Relation` to the local history: `Own`, `Foreign`, `Unknown` (no
-//!   evidence) or `Ahead` (beyond the local commits).
-//! - A timeline is *open* until a writer *closes* it by naming its successor in the checkpoint.
-//! - The *writer* is the member that uploads. It holds the *lease* by storing checkpoints with its writer ID. The others are on
-//!   *standby*, and *claim* an expired lease by storing the checkpoint with their own ID.
-//! - A *clone* is an ensemble started from a copy of another's data. It reuses zxids for other transactions.
 //! - A member's *turn* to begin a timeline comes after a delay that grows with its rank, so that members do not each begin one.
-//! - The *tool* is the `zooid backup` command, which also writes checkpoints, but takes no lease.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use super::findings::Findings;

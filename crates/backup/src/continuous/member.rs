@@ -1,14 +1,4 @@
 //! Describes a member, and decides whether a position in a backup belongs to its history.
-//!
-//! - A *timeline* is one continuous history in the backup: snapshots, log segments and checkpoints.
-//! - A *clone* is an ensemble started from a copy of another's data. It reuses zxids for other transactions.
-//! - A *fingerprint* is a transaction's time and checksum, which tell apart two transactions with the same zxid.
-//! - An *epoch history* records the first transaction of each epoch, and the zxid before it.
-//! - A *fork* is a restore or a recovery from quorum loss, which continues old data in a much later epoch.
-//! - A *renewal* is a jump of at least 65,536 epochs. It reveals a fork that the epoch history does not record.
-//! - A zxid is *abandoned* if the epoch history shows that the log skips it, as after a truncation or a fork.
-//! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
-//!   first transaction.
 
 use std::collections::BTreeSet;
 

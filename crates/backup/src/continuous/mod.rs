@@ -7,6 +7,22 @@
 //!
 //! [`archiver`] performs the machine's steps against a [`host`], which is a server or the simulation. [`writer`] uploads,
 //! [`inventory`] follows the objects, and [`findings`] keeps what the member reports.
+//!
+//! # Terms
+//!
+//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
+//! - A *head* is a timeline's newest checkpoint, with its `Relation` to the local history: `Own`, `Foreign`, `Unknown` (no
+//!   evidence) or `Ahead` (beyond the local commits).
+//! - The *writer* is the member that uploads. It holds the *lease* by storing checkpoints with its writer ID, *renews* it
+//!   by storing one with a later time, and gives it up with the ID `RELEASED`. The others are on *standby*, and *claim* an
+//!   expired lease by storing the checkpoint with their own ID.
+//! - The *tool* is the `zooid backup` command, which also writes checkpoints, but takes no lease.
+//! - *Twins* are two timelines that members of one ensemble have begun at the same time.
+//! - The *inventory* is what a member knows of a timeline's objects. Checkpoints record its `contents`: the newest
+//!   snapshot, the gaps and the predecessor. They also record which encryption *keys* each range needs.
+//! - A *retention pass* is the writer's hourly job that lists the whole timeline and deletes expired objects.
+//! - To *release* local log is to let the server's purge delete it.
+//! - An *epoch start* is a zxid with counter 0, which no transaction has. An epoch is *idle* until its first transaction.
 
 pub(crate) mod archiver;
 mod findings;

@@ -1,29 +1,7 @@
 //! Chooses the step of each round on a member's timeline, and updates the state with that step's results.
 //!
-//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
-//! - The *location* is the directory or bucket of the backup. A *timeline* is one continuous history there: snapshots, log segments
-//!   and checkpoints. Timeline names begin with the start time, so a smaller name is an older timeline.
-//! - A *checkpoint* records a timeline's last zxid, its time and its writer (together the `mark`). It is *complete* if the stored
-//!   snapshots and log restore everything up to that time.
-//! - A *head* is a timeline's newest checkpoint, with its `Relation` to the local history: `Own`, `Foreign`, `Unknown` (no
-//!   evidence) or `Ahead` (beyond the local commits).
-//! - A timeline is *open* until a writer *closes* it by naming its successor in the checkpoint.
-//! - The *writer* is the member that uploads. It holds the *lease* by storing checkpoints with its writer ID. The others are on
-//!   *standby*, and *claim* an expired lease by storing the checkpoint with their own ID.
-//! - A *clone* is an ensemble started from a copy of another's data. It reuses zxids for other transactions.
-//! - *Twins* are two timelines that members of one ensemble have begun at the same time.
-//! - A *gap* is a range of zxids `(after, upto]` that the backup lacks.
-//! - A *predecessor* is the previous timeline of the same ensemble, with the gap between its end and this timeline's first
-//!   snapshot. That gap is *open* until the snapshot is stored.
-//! - A *conflict* means that another ensemble has added objects to the timeline.
-//! - The *inventory* is what the member knows of the timeline's objects. Its `contents` (newest snapshot, gaps, predecessor) are
-//!   the part that checkpoints record.
 //! - The *restorable limit* is the time at which a gap after the newest snapshot begins, or 0 without a snapshot. No later
 //!   point can be restored.
-//! - A *retention pass* is the writer's hourly job that lists the whole timeline and deletes expired objects.
-//! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
-//!   first transaction.
-//! - The *tool* is the `zooid backup` command, which also writes checkpoints, but takes no lease.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use zooid_proto::zxid::counter;

@@ -1,20 +1,7 @@
 //! Uploads the log, the snapshots and the checkpoints of the timeline that a member writes.
 //!
-//! - A *timeline* is one continuous history in the backup: snapshots, log segments and checkpoints.
-//! - A *checkpoint* records a timeline's last zxid, its time and its writer. Storing one with this process's writer ID renews its
-//!   *lease*, which keeps the other members from writing.
-//! - A timeline or checkpoint is *complete* if a stored snapshot and the log after it restore its end. A checkpoint says so with
-//!   `restorable_ms == time_ms`.
-//! - A *gap* is a range of zxids `(after, upto]` that the backup lacks.
-//! - A log *segment* has the transactions in `(zxid(), upto()]`. A snapshot is fuzzy in that range: replay starts after `zxid()`, and
-//!   the state is consistent only from `upto()`.
-//! - A *conflict* means that another ensemble has added objects to the timeline. The writer then *closes* it, by naming a successor
-//!   in the checkpoint.
-//! - To *release* local log is to let the server's purge delete it.
-//! - The *inventory* is what the member knows of the timeline's objects. Its `contents` (newest snapshot, gaps, predecessor) are
-//!   the part that checkpoints record.
-//! - *Keys* are the backup's encryption keys. A checkpoint records which keys each range of the timeline needs.
-//! - A *retention pass* is the writer's hourly job that lists the whole timeline and deletes expired objects.
+//! - A checkpoint records that it is complete with `restorable_ms == time_ms`.
+//! - After a conflict, the writer closes the timeline.
 //! - A *merge* uploads the small log segments of many rounds again as one, from the local log.
 //! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 

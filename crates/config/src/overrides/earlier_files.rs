@@ -3,16 +3,7 @@
 //! That release saved the policy among the operator's lines of a writable file, with a marker. The result is stored
 //! with the next save. Releases 0.1.1 and 0.1.3 need no conversion.
 //!
-//! | term | meaning |
-//! |---|---|
-//! | policy | the *replicated* settings and users, which commands have set for all members |
-//! | line, edit | the value of a setting or user in `zoo.cfg` or the password file, and the operator's change of it |
-//! | saved value | the value in the server's own file in `dataDir`: the *overrides* for a setting, and `zooid.users` for a user |
-//! | marker | a comment in a file with the ID and the version of the policy that the file includes |
-//! | fingerprint | the hash of a line. `last_read` has those of the previous read |
-//! | layers | the lines (`file`), the fingerprints, the saved values and the originals, of either the settings or the users |
-//! | original | the fingerprint and the saved value before an edit. A line that matches its original is not edited |
-//! | incomplete | overrides whose marker 0.1.2 has written, so that the policy's settings may be in `zoo.cfg` instead |
+//! - *incomplete*: overrides whose marker 0.1.2 has written, so that the policy's settings may be in `zoo.cfg` instead.
 
 use crate::overrides::policy::is_replicated;
 use crate::overrides::precedence::{Layers, MarkedLines, Marker, Original};

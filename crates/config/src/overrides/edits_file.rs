@@ -2,9 +2,7 @@
 //!
 //! The other saved files have the values in force, so a release that ignores this one starts with the same values.
 //!
-//! An *edit* is the operator's change of a line in `zoo.cfg` or the password file. It is *pending* while it overrides the replicated
-//! policy on this member. Its *original* is the state before it: the *fingerprint* (hash) of the line, and the value that the server
-//! had *saved* in `dataDir`. A record's *state* is a checksum that ties it to the other saved files.
+//! A record's *state* is a checksum that ties it to the other saved files.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,6 +1,6 @@
 //! Decides which run-time changes override the operator's files, and defines the files in `dataDir` that keep them.
 //!
-//! `precedence` has the rules and defines the terms. `member_sources` applies them to one member's files.
+//! `precedence` has the rules. `member_sources` applies them to one member's files.
 
 pub(crate) mod earlier_files;
 pub(crate) mod edits_file;

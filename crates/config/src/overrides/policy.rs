@@ -1,8 +1,8 @@
 //! Defines the replicated policy: the last change of each user and of each ensemble-wide setting, and the subtree ACLs.
 //!
-//! Commands change the policy, and a znode stores it. Its entries override the operator's *lines* in `zoo.cfg` and the password file.
-//! Each member also saves them in its files, with the version that those *include*. A *removal* is an entry without a value.
-//! A *subtree ACL* applies to all nodes below a path, besides their own ACLs. A stored entry ends with *tags*; unknown ones are dropped.
+//! Commands change the policy, and a znode stores it. Each member also saves its entries in its own files, with a marker. A
+//! *removal* is an entry without a value. A *subtree ACL* applies to all nodes below a path, besides their own ACLs. A
+//! stored entry ends with *tags*; unknown ones are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,22 +3,9 @@
 //! A local override precedes the policy, which precedes the operator's file. The last change of a name wins: the
 //! server's own files have the version of the policy that they include, and a later entry ends a local override.
 //!
-//! An edit of a name that the policy holds is a local override too. It is *pending* until the policy changes that name,
-//! and until then the member remembers the [`Original`] state to which an undo returns.
+//! While an edit is pending, the member remembers the [`Original`] state to which an undo returns.
 //!
-//! | term | meaning |
-//! |---|---|
-//! | policy | the settings and users that commands have set for all members, replicated with the data |
-//! | operator's file | `zoo.cfg` or the password file. The server's *own* files are in `dataDir` |
-//! | name | the key of a setting, or a user |
-//! | line | the value of a name in the operator's files |
-//! | fingerprint | the hash of a line or value, or `None` where there is none |
-//! | edit | a line whose fingerprint differs from the one that the server remembers |
-//! | marker | the ID and the version of the policy that a file includes |
-//! | saved value | the value of a name in the server's own file |
-//! | held | the policy has an entry that replaces the line |
-//! | retired | a user's line that a command has replaced. It never counts as an edit again |
-//! | to settle | to turn the values in force under a committed policy into the saved values |
+//! - *retired*: a user's line that a command has replaced. It never counts as an edit again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,6 @@
 //! Lists the keys that a running server can change, and reads the file that overrides them.
 //!
-//! A *line* is the operator's value of a setting, usually in `zoo.cfg`. An *override* is a value from `zooid reload` that replaces it.
-//! The *policy* has the overrides that are replicated to all members. `zooid reload --unset` cannot delete a line, so it can override
-//! one with the setting's default.
+//! `zooid reload --unset` cannot delete a line, so it can override one with the setting's default.
 
 use std::path::Path;
 

@@ -1,16 +1,9 @@
 //! Defines the formats of the files in `dataDir` in which a server saves its settings and users.
 //!
-//! Earlier releases and embedded servers start from the overrides and the users. A comment in each, its *marker*,
-//! names the policy version that the file includes.
+//! The previous release and embedded servers start from the overrides and the users. Each of the two files has a marker.
 //!
-//! | term | meaning |
-//! |---|---|
-//! | policy | the settings and users that commands have set for all members, replicated with the data |
-//! | overrides | `zooid.overrides.cfg`, whose settings precede those of `zoo.cfg` |
-//! | plain, hidden line | a line of the overrides that every release reads, and one whose prefix makes it a comment for earlier ones |
-//! | `zooid.users` | the server's own password file, with all users in force. While it is in use, the overrides name it |
-//! | fingerprint | the hash of a line of the operator's files, by which the server recognises an *edit* of that line |
-//! | decoy | the nameless line of a password file, with which SASL answers unknown users as if they existed |
+//! - *plain, hidden line*: a line of the overrides that every release reads, and one whose prefix makes it a comment for
+//!   earlier ones.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,8 +1,7 @@
 //! Computes the configuration that a running server has after a reload.
 //!
-//! *Values* are the texts of the settings with their origins, from which a `Config` is built. A *reloadable* key can change without a
-//! restart. *Overrides* are values from `zooid reload` that replace those of `zoo.cfg`, and the *policy* has the overrides and users
-//! that are replicated to all members. A *key family*, such as `authProvider.*`, is one `Key` with several names.
+//! *Values* are the texts of the settings with their origins, from which a `Config` is built. A *reloadable* key can change
+//! without a restart. A *key family*, such as `authProvider.*`, is one `Key` with several names.
 //!
 //! The *sources* are the configuration file, options and environment variables. To *gather* is to read them into values and a `Config`.
 //! The *member sources* are the reloadable settings and the users, from the operator's files and those that the server saves.

@@ -1,8 +1,6 @@
 //! Computes a member's configuration under a policy, and after a reload.
 //!
-//! The operator's *lines* are the values in `zoo.cfg` and the password file, and *edits* are changes of them. *Overrides* are the values
-//! from commands that replace lines. The *policy* has the overrides that are *replicated* to all members, and users.
-//! Once a command has changed a user, the server saves all users in its *own* password file, which the overrides then name.
+//! Once a command has changed a user, the server saves all users in its own password file, which the overrides then name.
 //!
 //! *Login settings* are the authentication settings that Apache ZooKeeper has too, such as `superDigest` and `authProvider.*`.
 //! *Access settings* are those, and Zooid's own settings about who has access. `MemberSources` holds the lines, overrides and users.

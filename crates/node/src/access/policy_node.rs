@@ -3,9 +3,8 @@
 //! Java rejects the `super` scheme there, so no client can forge a policy. They
 //! let anyone delete a node in `/zookeeper` that has no children, which is why there is a parent.
 //!
-//! The *policy* has the users, settings and subtree ACLs that commands have set for all members. *Another leader* is one that runs
-//! Java, and so does not guard these nodes. The parent has the same ACL as the limit rules, [`Rule::acl`].
-//! Both that ACL and the child's have an entry of the `super` scheme, so they show that Zooid has created the node.
+//! The parent has the same ACL as the limit rules, [`Rule::acl`]. Both that ACL and the child's have an entry of the
+//! `super` scheme, so they show that Zooid has created the node. Another leader does not guard these nodes.
 
 use crate::access::acl::policy_acl;
 use crate::access::auth::SUPER;

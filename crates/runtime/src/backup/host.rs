@@ -1,12 +1,6 @@
 //! Connects the rounds of the backup to this server and its backup location.
 //!
-//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
-//! - A *timeline* is one continuous history in the backup: snapshots, log segments and checkpoints.
-//! - A *checkpoint* is the stored record of a timeline's progress.
-//! - A *retention pass* is the writer's hourly job that lists the whole timeline and deletes expired objects.
-//! - The *writer* is the member that uploads.
 //! - `disk_space::check` precedes each write. It fails if the backup is on the data disk, and that disk is short of space.
-//! - The *hold* keeps the server's purge from deleting log files that are not archived yet.
 
 use super::log_retention::LogRetentionHold;
 use super::segment_reader::{self, SegmentReadResult};

@@ -1,10 +1,6 @@
 //! Protects log files from the purge until they are archived. Retention is bounded, so that a long
 //! storage outage cannot fill the disk.
 //!
-//! - The *purge* is the server's deletion of old snapshots and log files, like ZooKeeper's autopurge.
-//! - The *hold* is the zxid after which the purge must keep the log. To *release* log is to move the hold past it.
-//! - The backup uploads in periodic *rounds*. Log that is purged before its upload leaves a *gap*, a period that cannot be
-//!   restored.
 //! - The *limit* is the most unarchived log that the hold protects: `backup.maxLogInMb` or a default, capped by the free space.
 //! - The commit `feed` stores the hold, and the purge reads it there.
 

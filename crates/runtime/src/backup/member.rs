@@ -1,7 +1,6 @@
 //! Describes this server to the rounds of the backup.
 //!
-//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
-//! - The *writer* is the member that uploads the backup. `backup.member` can restrict that role to one server ID.
+//! - `backup.member` can restrict the writer's role to one server ID.
 //! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
 //!   first transaction.
 //! - The *epoch history* records the first transaction of each epoch. The server stores it in its *provenance*, which also says

@@ -5,13 +5,12 @@
 //! [`snapshots`]) and the storage. [`log_retention`] retains the unarchived log, and [`disk_space`] protects a disk
 //! shared with the data.
 //!
-//! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.
-//! - The *writer* is the member that uploads, and the others are on *standby*. Its *lease* is its writer ID in the *checkpoint*,
-//!   the stored record of a timeline's progress.
-//! - A *timeline* is one continuous history in the backup: snapshots, log segments and checkpoints.
 //! - The *restorable time* is the latest point in time to which the backup can restore.
 //! - The *progress* in the metrics is what this member reports about its backup, as in health checks.
-//! - The *hold* keeps the server's purge from deleting log files that are not archived yet.
+//!
+//! `zooid_backup` and its `continuous` module define the backup's terms. In addition, the *purge* is the server's deletion
+//! of old snapshots and log files, like ZooKeeper's autopurge. The *hold* is the zxid after which the purge must keep the
+//! log, because it is not archived yet. Releasing log moves the hold past it.
 
 mod disk_space;
 mod host;

@@ -1,8 +1,7 @@
 //! Reads committed transactions as log segments for the archive. It reads the log files rather than
 //! memory, so the backup adds no work to the core.
 //!
-//! - A *segment* is a run of consecutive transactions that the backup stores as one object.
-//! - A *gap* is a range that the local log lacks, because it was purged or the leader sent a snapshot instead.
+//! - The local log has a gap where it was purged, or where the leader sent a snapshot instead.
 //! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
 //!   first transaction.
 

@@ -1,10 +1,9 @@
 //! Archives snapshots in the background, so that a large one does not delay log segments.
 //!
-//! - The backup works in periodic *rounds*, and one snapshot can take many. A request asks for a snapshot with a zxid of at least
-//!   `from`. Its `upto` is the end of the archived log.
+//! - One snapshot can take many rounds. A request asks for a snapshot with a zxid of at least `from`. Its `upto` is the end
+//!   of the archived log.
 //! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
 //!   first transaction.
-//! - A *timeline* is one history of transactions in the archive. It is restorable from its oldest usable snapshot onwards.
 
 use crate::state::Server;
 use std::sync::Arc;

@@ -1,11 +1,10 @@
 //! The operations that change the replicated policy, and list its users.
 //!
-//! - The *policy* holds the users and settings that are replicated with the data. Each member also saves a copy in `dataDir`.
 //! - A policy is *invalid* if its node in the tree was deleted or cannot be decoded. A running member then keeps the last valid one,
 //!   and a *reset* commits a valid one again.
 //! - A *step* (`run_step`) has exclusive use of the member's reloader. Before and after it, the reloader saves the policy, reads a
 //!   changed password file, and updates the summary. `refresh` is an empty step. Both fail in an embedding program that cannot reload.
-//! - The *summary*, `runtime().access`, caches the member's users and access rules. It is `None` only before the first step.
+//! - The summary is `None` only before the first step.
 
 use super::operation::{Caller, Operation};
 use super::reload::describe;

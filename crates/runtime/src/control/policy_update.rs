@@ -1,11 +1,7 @@
 //! Commits the changes of the policy that have no fallback in the members' files: subtree ACLs and old passwords.
 //!
-//! - The *policy* holds the users, settings and subtree ACLs that are replicated with the data.
-//! - A *subtree ACL*, or *rule*, is an ACL that each request in a subtree must pass, besides the ACL of its node.
-//! - A path can have an *enforced* rule and a *trial*, whose denials are only counted. `SubtreeAcl::default()` has neither.
-//! - An *old password* stays valid beside the new one after a rotation, until it is discarded.
+//! - `SubtreeAcl::default()` has neither an enforced rule nor a trial.
 //! - A user's *lines* are its `NAME:HASH` entries in the format of the password file.
-//! - A member's *saved version* is the policy version that its files in `dataDir` include. It takes only a higher one as a later change.
 //! - A *standby* ensemble is a copy of another one, its *source*.
 
 use super::operation::{Caller, Operation};

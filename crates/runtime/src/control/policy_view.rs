@@ -1,10 +1,4 @@
 //! Describes a member's subtree ACLs and old passwords, with what its own clients do with them.
-//!
-//! - The *policy* holds the users, settings and subtree ACLs that are replicated with the data.
-//! - A *subtree ACL*, or *rule*, is an ACL that each request in a subtree must pass. The denials of a *trial* are only counted.
-//! - An *old password* stays valid beside the new one after a rotation, until it is discarded.
-//! - A member's *sources* are its `zoo.cfg`, its password file and the files that it saves in `dataDir`.
-//! - Its *saved version* is the policy version that those files include, or 0 if they include none.
 
 use super::operation::{Caller, Operation};
 use crate::settings::reload::refresh;

@@ -1,9 +1,7 @@
 //! The three steps with which `zooid reload` changes the members' own files: on all of them, or on none.
 //!
-//! The command collects a *plan* from each member, applies it on each in turn, and reverts those members if one fails.
-//! The *policy* holds the users and settings that are replicated with the data. An *edit* is a changed line of `zoo.cfg` or the
-//! password file. If the policy has that name, the edit is *pending* until all members have it and the policy *adopts* it.
-//! The *summary*, `runtime().access`, caches this member's access rules and pending edits. Each `run_step` leaves it up to date.
+//! The command collects a plan from each member, applies it on each in turn, and reverts those members if one fails. Each
+//! `run_step` leaves the summary up to date.
 
 use super::operation::{Caller, Operation};
 use crate::settings::adoption::adopt;

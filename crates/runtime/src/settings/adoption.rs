@@ -3,14 +3,11 @@
 //! An adoption changes no value in force. The member that gets a change last finds the agreement, so a member asks the
 //! others only after a change of its own.
 //!
-//! - The *policy* holds the users and settings that are replicated with the data. Its *secret* is a random key.
-//! - An *adoption* moves a value that all members have into the policy, so that a new member gets it too.
-//! - A *local change* is a value that one member saves and does not replicate, also called a local override.
-//! - A *line* is a setting or user in `zoo.cfg` or the password file. It is *held* if the policy has an entry of that name.
 //! - An *idle edit* is a changed held line that changes no value in force. A member remembers how to undo it until an adoption
 //!   *completes* it, by giving the policy's entry a new version with the same value.
-//! - Members compare *fingerprints*, which are hashes keyed with the secret, because a value can be a password hash.
-//! - A member's *summary* has its local changes and idle edits. Its *report* is the part that others see, with only fingerprints.
+//! - Members compare only fingerprints, because a value can be a password hash.
+//! - A member's summary has its local changes and idle edits. Its *report* is the part that others see, with only
+//!   fingerprints.
 
 use crate::admin::cluster;
 use crate::settings::reload::commit::{CommitResult, PolicyChange};

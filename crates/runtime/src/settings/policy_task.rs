@@ -1,12 +1,7 @@
 //! Follows the policy in the background, and decides when this member commits the local overrides that all members share.
 //!
-//! - The *policy* holds the users and settings that are replicated with the data. The first commit gives it a random *secret*.
-//! - A *local override*, or local change, is a value that one member saves and does not replicate.
-//! - An *adoption* commits to the policy the overrides and edited lines that all members have.
 //! - A server *is running* while it processes transactions: it is standalone, or has a leader.
 //! - A server *cannot reload* if the program that embeds it has not passed the sources of its configuration.
-//! - The *summary*, `runtime().access`, caches this member's access rules and local overrides. `refresh` updates it.
-//! - A member is *closed* if it cannot establish the policy's access rules. It then admits only administrators.
 
 use crate::admin::cluster;
 use crate::security::certificates::leave_no_core_dumps;

@@ -1,18 +1,6 @@
 //! Makes a command's changes on one member, and decides what `--unset` means there.
 //!
 //! The methods change only the memory, and do not roll back: the caller works on a copy, and discards it after an error.
-//!
-//! | term | meaning |
-//! |---|---|
-//! | policy | the settings and users that commands have set for all members, replicated with the data |
-//! | line | the value of a setting or user in the operator's files, which are `zoo.cfg` and the password file |
-//! | local override | a value of this member alone. It precedes the policy, which precedes the line |
-//! | held | the policy has an entry that replaces the line |
-//! | pending edit | a changed line of a held name. It is a local override, which the policy *adopts* once all members have it |
-//! | to settle | to turn the values in force under the policy into the saved values, those of the server's own files in `dataDir` |
-//! | marker | a comment in a file with the version of the policy that the file includes |
-//! | own users | the server's copy of all users in `dataDir`, with the changes of commands. It overrides the password file |
-//! | decoy | the nameless line of a password file, with which SASL answers unknown users as if they existed |
 
 use std::collections::BTreeSet;
 

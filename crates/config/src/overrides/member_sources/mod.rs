@@ -1,21 +1,4 @@
 //! Reads the files from which a member takes its reloadable settings and its users, and prepares the ones that it saves.
-//!
-//! The operator's files are `zoo.cfg` and the password file. The server saves run-time changes in its *own* files in `dataDir`.
-//!
-//! | term | meaning |
-//! |---|---|
-//! | policy | the settings and users that commands have set for all members, replicated with the data |
-//! | name, line | the key of a setting or a user, and its value in the operator's files |
-//! | override | a value that replaces a line: the policy's, or a *local* one of this member alone |
-//! | held | the policy has an entry that replaces the line |
-//! | edit | a line that differs from its *fingerprint*, the hash that the server saved when it last read the line |
-//! | pending edit | an edit of a held name: a local override until the policy changes that name |
-//! | layers | the lines, the fingerprints and the saved values, of either the settings or the users |
-//! | the overrides | [`OVERRIDES_FILE`], the own file for settings. It *names* [`USERS_FILE`] as the password file while that is in use |
-//! | misspelt | a line whose value is invalid, and which a start takes for the default |
-//! | marker | a comment in a file with the ID and the version of the policy that the file includes |
-//! | to settle | to turn the values in force under a committed policy into the saved values |
-//! | decoy | the nameless line of a password file, with which SASL answers unknown users as if they existed |
 
 mod commands;
 mod warnings;

@@ -1,7 +1,5 @@
 //! Explains the operator's lines and deletions that have no effect.
 //!
-//! A *line* is the value of a setting or user in `zoo.cfg` or the password file, and an *edit* is a change of one. A command can
-//! override a line, on one member or in the *policy*, which is replicated to all. The server *saves* such overrides in `dataDir`.
 //! `zooid reload --unset` cannot delete a line, so it can override one with the setting's default.
 
 use super::MemberSources;

@@ -4,8 +4,7 @@
 //!
 //! | term | meaning |
 //! |---|---|
-//! | policy | the users, settings and subtree ACLs that commands have set for all members. A znode stores it |
-//! | invalid | that znode is unreadable, or was changed under *another leader*: Apache ZooKeeper |
+//! | invalid | that znode is unreadable, or was changed under another leader |
 //! | conflict | this member's configuration cannot take a setting of the policy |
 //! | access rules | the policy's users, and its settings that decide who has access |
 //! | closed | only administrators (any `super` identity) are admitted, because the member cannot apply the policy's access rules |

@@ -1,12 +1,6 @@
 //! Decides what a server must do after its policy, its configuration or its files have changed, without I/O.
 //!
 //! A command, a committed policy and an edited password file all end here. `reconcile` executes the actions.
-//!
-//! - The *policy* holds the users and settings that are replicated with the data. The *engine*, `zooid_node`, applies it in memory.
-//! - The *sources* are the lines of `zoo.cfg` and the password file, with the server's *own files*, which it saves in `dataDir`.
-//! - To *settle* a committed policy is to include it in the content of the own files. A save then writes them.
-//! - A *stamp* is the metadata by which a change of a file is detected. A *pass* is one call of `reconcile`.
-//! - The *summary* caches the server's users and access rules, with the errors of its files, for `zooid status` and the metrics.
 
 use super::password_watch::{PasswordWatch, Stamps};
 use std::sync::Arc;

@@ -1,13 +1,9 @@
 //! Commits a change of the policy as one transaction.
 //!
-//! - The *policy* holds the users, settings and subtree ACLs that are replicated with the data. Each name has an *entry*, with
-//!   the policy version that last changed it. A value of `None` is a removal.
-//! - A *line* is a setting or user in `zoo.cfg` or the password file, and an *edit* is a changed line. An entry *stands for a line*
-//!   (`is_edit`) if it came from an edit, or is the default with which `--unset` overrides a line.
-//! - An edit of a name that the policy has is *pending*, and can be undone, until that entry gets a new version.
-//! - A member's *saved version* is the policy version that its files in `dataDir` include.
-//! - A *plan* is a member's reply when a command asks it to validate a change.
-//! - The policy's *secret* is a random key. A *redacted* policy comes from a snapshot that was exported without secrets.
+//! - Each name in the policy has an *entry*, with the policy version that last changed it. A value of `None` is a removal.
+//! - An entry *stands for a line* (`is_edit`) if it came from an edit, or is the default with which `--unset` overrides a
+//!   line.
+//! - A *redacted* policy comes from a snapshot that was exported without secrets.
 
 use super::edits::{SASL_PROVIDER, SASL_PROVIDER_KEY};
 use super::messages::{Edits, PolicyPlan};

@@ -1,10 +1,4 @@
 //! Applies the edits of a command to a member's sources, in memory.
-//!
-//! - The *policy* holds the users and settings that are replicated with the data.
-//! - A *line* is a setting or user in `zoo.cfg` or the password file.
-//! - A *local override* is a value that one member saves and does not replicate. It precedes the policy, which precedes the lines.
-//! - The *sources* are the lines, together with the overrides and users that the server saves in `dataDir`.
-//! - The *decoy* is the nameless line of a password file from which logins of unknown users are answered, to hide who exists.
 
 use super::messages::{Edits, UserEdit};
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Reads a member's configuration file, and writes the server's own files in `dataDir`. It never writes the operator's.
 //!
-//! The operator's files are `zoo.cfg` and the password file, and an *edit* is a changed line in them. The server's own are:
+//! The server's own files are:
 //!
 //! - `OVERRIDES_FILE`, with the settings that take precedence over `zoo.cfg`;
 //! - `USERS_FILE`, with the password hashes of the users in force;

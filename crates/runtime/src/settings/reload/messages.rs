@@ -1,9 +1,4 @@
 //! Defines what an administrator asks a reload to change, and what a member reports.
-//!
-//! - The *policy* holds the users and settings that are replicated with the data.
-//! - A *line* is a setting or user in `zoo.cfg` or the password file.
-//! - A *local override* is a value that one member saves and does not replicate. It precedes the policy, which precedes the lines.
-//! - The *decoy* is the nameless line of a password file from which logins of unknown users are answered, to hide who exists.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

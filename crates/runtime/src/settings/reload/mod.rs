@@ -3,12 +3,6 @@
 //! A command's change is checked by `validation`, and put into force here. What follows from any change, also from one
 //! of the policy, is decided by `actions` and executed by `reconcile`.
 //!
-//! - The *policy* holds the users and settings that are replicated with the data.
-//! - The *operator's files* are `zoo.cfg` and the password file. A *line* is a setting or user in them, and an *edit* is a changed line.
-//! - A *local override* is a value that one member saves and does not replicate. It precedes the policy, which precedes the lines.
-//! - A member's *sources* are the operator's lines and the server's *own files* in `dataDir`, which save the overrides and users.
-//! - A *plan* describes what a reload would do. Its *fingerprint* lets `apply` detect that the plan is out of date.
-//! - A *pass* is one call of `reconcile`. The *engine* is `zooid_node`, which holds the configuration in force.
 //! - A *command* is a run of `zooid reload` or `zooid user`. Its `edits` are the settings and the user that it sets or removes.
 //! - An edit of the operator's files is *unread* until a reload or a start applies it. It then counts as a new change.
 

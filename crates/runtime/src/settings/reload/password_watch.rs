@@ -1,6 +1,4 @@
 //! Decides when a changed password file is read again.
-//!
-//! A *stamp* is the metadata by which a change of a file is detected, without reading it.
 
 use crate::platform::file_stamp::FileStamp;
 use std::time::{Duration, Instant};

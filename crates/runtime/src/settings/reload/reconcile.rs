@@ -1,11 +1,4 @@
 //! Observes a server's settings, and executes the actions that [`actions`] decides.
-//!
-//! - The *policy* holds the users and settings that are replicated with the data. The *engine*, `zooid_node`, applies it in memory.
-//! - The *sources* are the lines of `zoo.cfg` and the password file, with the server's *own files*, which it saves in `dataDir`.
-//! - To *settle* a committed policy is to include it in the content of the own files. That changes no value in force.
-//! - A *stamp* is the metadata by which a change of a file is detected.
-//! - A member is *closed* if it cannot apply the policy's access rules. It then admits only administrators.
-//! - A *pass* is one call of [`reconcile()`]. The *summary* caches the server's users and access rules between passes.
 
 use super::actions::{Action, SettingsState, actions};
 use super::password_watch::Stamps;

@@ -1,10 +1,5 @@
 //! Summarises the access rules that this member enforces, and how they differ from the policy.
 //!
-//! - The *policy* holds the users and settings that are replicated with the data. Its *secret* is a random key.
-//! - The *operator's files* are `zoo.cfg` and the password file. A *line* is a setting or user in them, and an *edit* is a changed line.
-//! - A *local change* is a value that one member saves and does not replicate. A line is *overridden* if another value is in force.
-//! - A line is *held* if the policy has an entry of that name. An edit of it is *pending* until it is undone or that entry changes.
-//! - A *fingerprint* is a short hash, keyed with the secret, by which members compare values without revealing them.
 //! - A *rule* is a named setting or user that decides who has access. Members compare their rules to detect differences.
 //! - A *stored* user has password hashes in a password file or the policy. The JAAS file can define the same name too.
 

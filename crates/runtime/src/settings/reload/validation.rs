@@ -1,15 +1,11 @@
 //! Validates a reload on this member, and describes its effect. It changes nothing.
 //!
-//! - The *policy* holds the users and settings that are replicated with the data.
-//! - The *operator's files* are `zoo.cfg` and the password file. A *line* is a setting or user in them, and an *edit* is a changed line.
-//! - A *local override* is a value that one member saves and does not replicate. It precedes the policy, which precedes the lines.
-//! - A member's *sources* are the operator's lines and the server's *own files* in `dataDir`, which save the overrides and users.
 //! - The `edits` of a request are what the command sets or removes. A *plain* reload has none, and only reads the files again.
 //! - An *exclusive* command is refused if it would also apply an edit of the configuration file.
 //! - An *invitation*, from `zooid member`, gives a joining server a copy of the settings and users.
-//! - A *plan* describes what a reload would do on one member. The command collects all members' plans, and then asks each member
-//!   to apply its own. The member validates again, and refuses if the plan's *fingerprint* has changed.
-//! - A *run-time value* is one from a local override or the policy. A line is *overridden* if such a value replaces it.
+//! - The command collects all members' plans, and then asks each member to apply its own. The member validates again, and
+//!   refuses if the plan's fingerprint has changed.
+//! - A *run-time value* is one from a local override or the policy.
 
 use super::messages::{Change, Edits, Plan, PolicyPlan};
 use super::{clients, edits, files};
