@@ -31,7 +31,7 @@ pub struct KeyRange {
     pub recipients: BTreeSet<String>,
 }
 
-/// The `keys_1` of a checkpoint, oldest first. Release 0.1.1 drops it, which makes the keys unknown.
+/// The `keys_1` of a checkpoint, oldest first. A checkpoint can omit it, which makes the keys unknown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyHistory(pub Vec<KeyRange>);
 

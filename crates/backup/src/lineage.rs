@@ -26,7 +26,7 @@ use crate::restore_marker::{RENEWED_EPOCHS, restored_files};
 
 pub use crate::local_log::TxnFingerprint;
 
-/// Name of the file in `dataDir` in which earlier releases record and read forks. Apache ZooKeeper ignores it.
+/// Name of the file in `dataDir` that can record forks outside the epoch history. Apache ZooKeeper ignores it.
 pub const LINEAGE: &str = "zooid-lineage";
 
 /// The version of the [`LINEAGE`] file.
@@ -135,7 +135,7 @@ impl Lineage {
         Lineage::new(dirs, recorded.unwrap_or_default().timeline)
     }
 
-    /// Combines the epoch history of a server with the forks that earlier releases recorded in its directory.
+    /// Combines the epoch history of a server with the forks in its directory's lineage file.
     pub fn new(
         dirs: &DataDirs,
         mut history: zooid_proto::timeline::Timeline,
@@ -277,7 +277,7 @@ impl Lineage {
 /// Returns whether the epoch jump between two zxids indicates a restore or recovery.
 ///
 /// This is the only sign of a fork that is missing from the epoch history: one that came from a leader
-/// running Apache ZooKeeper or an earlier release, or that precedes the backup which was restored.
+/// that kept no epoch history, such as Apache ZooKeeper, or that precedes the backup which was restored.
 pub fn is_renewal(before: i64, after: i64) -> bool {
     epoch(after) - epoch(before) >= RENEWED_EPOCHS
 }

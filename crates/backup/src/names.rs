@@ -21,7 +21,7 @@ use zooid_proto::Compression;
 
 /// The top-level directory of this format version. A later version uses a different one.
 pub(crate) const ARCHIVE_DIR: &str = "archive-1";
-/// Name of the checkpoint that releases up to 0.1.3 use. No other object is overwritten.
+/// Name of the legacy checkpoint. No other object is overwritten.
 pub(crate) const CHECKPOINT_OBJECT: &str = "mark";
 
 /// A generated timeline name has 28 bytes, so this limit only rejects names from other sources.

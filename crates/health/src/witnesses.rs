@@ -47,7 +47,7 @@ impl Survey {
         })
     }
 
-    /// Returns the leader's account. Apache ZooKeeper gives none, and earlier releases only if they respond.
+    /// Returns the leader's account. Apache ZooKeeper gives none.
     pub(crate) fn leader_view(&self) -> Option<LeaderView> {
         let view_of = |id: i64| {
             let statement = self.statement_of(id)?;

@@ -63,7 +63,7 @@ pub(crate) struct Checkpoint {
     /// The number of source nodes that the producer may not read.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) unreadable: u64,
-    /// The servers of the source. Version 0.1.0 does not record them.
+    /// The servers of the source. A stored record can omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<SourceLocation>,
     /// The zxid that the topic had reached when the source was last rolled back. A consumer that is not past it may have

@@ -156,7 +156,7 @@ impl Source {
         })
     }
 
-    /// Asks each member in turn, because some may be down or run an earlier release.
+    /// Asks each member in turn, because some may be down or not serve the rules.
     async fn read(&self) -> Result<Rules, ReadFailure> {
         let mut failure = ReadFailure::outage();
         for member in 0..self.members {

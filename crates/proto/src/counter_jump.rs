@@ -4,8 +4,8 @@
 //! transaction carries its parent's new counter. A leader without the extension rejects the scheme with `InvalidACL`,
 //! so a client needs no discovery, and any member can forward the request.
 //!
-//! The same multi must first create and delete that child in the ordinary way. Zooid 0.1.3 checks only the first
-//! change of a counter in a transaction, and would take a jump there for missing transactions.
+//! The same multi must first create and delete that child in the ordinary way. A reader of the log that checks only the first
+//! change of a counter in a transaction would take a jump there for missing transactions.
 
 use crate::records::{Acl, Id, perms};
 

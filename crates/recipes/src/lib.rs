@@ -65,6 +65,6 @@ pub use read_write::{ReadWriteLock, ReadWriteLockHalf};
 pub use selector::LeaderSelector;
 pub use semaphore::Semaphore;
 pub use wait_queue::LockParticipant;
-// Released user docs show this name.
+// Part of the stable API.
 #[doc(hidden)]
 pub use self::RecipeOptions as Setup;

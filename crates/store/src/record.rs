@@ -391,7 +391,7 @@ mod tests {
         record.sequence -= 1;
         assert_eq!(record.next_frame(), sample);
 
-        // A live record appends to that body, which is all that 0.1.1 reads.
+        // A live record appends to that body, which a stored record can have alone.
         let originals = [
             &1_i32.to_be_bytes()[..],
             &7_i64.to_be_bytes(),

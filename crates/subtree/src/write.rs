@@ -262,7 +262,7 @@ impl<T> BatchWriter<T> {
                 self.reject(&write, ErrorCode::InvalidAcl.code())
             }
             Write::RaiseCounter { steps: 0, .. } => Status::Applied,
-            // A leader of an earlier release would apply it.
+            // A leader that does not guard these nodes would apply it.
             _ if self.client.is_guarded(write.path()) => {
                 self.reject(&write, ErrorCode::NoAuth.code())
             }

@@ -142,7 +142,7 @@ impl TimelineHead {
 }
 
 /// Returns the timelines that a member must compare with its history by their last segment: those without a checkpoint, and
-/// those of release 0.1.0, whose checkpoint has only a zxid. That takes a listing of their whole log, so none are returned if
+/// those whose checkpoint has only a zxid. That takes a listing of their whole log, so none are returned if
 /// one of `heads` is already `Own`.
 pub(super) fn unidentified<'a>(
     timelines: &'a [Timeline],

@@ -318,7 +318,7 @@ impl TrackedTimeline {
             self.listings.reset();
         }
         // The same contents are adopted only once, so that they do not undo what this member's listings have found since. A
-        // checkpoint of an earlier release has none.
+        // stored checkpoint can have none.
         if let Some(recorded) = &head.details.contents
             && self.seen_contents.as_ref() != Some(recorded)
         {
@@ -350,7 +350,7 @@ impl TrackedTimeline {
         if head.relation != Relation::Own || self.inventory.has_conflict {
             return None;
         }
-        // The tool of release 0.1.1 records no keys, and may have used others than this member's. Nothing then counts as
+        // A checkpoint of the tool can record no keys, and the tool may have used others than this member's. Nothing then counts as
         // restorable.
         let has_unknown_keys =
             head.checkpoint.is_from_tool() && head.details.keys.is_empty() && keys.encrypt();

@@ -26,11 +26,10 @@ pub const PASSWORD_FILE_KEY: &str = "sasl.passwordFile";
 
 const MARKER: &str = "# zooid-policy format=1 ";
 
-/// Shows that the overrides have all settings of the policy. Release 0.1.2 saves them in a writable `zoo.cfg` instead.
-/// It takes this line for a marker, and so removes it whenever it saves a policy.
+/// Shows that the overrides have all settings of the policy. Without this line, they can be in a writable `zoo.cfg`.
 const COMPLETE: &str = "# zooid-policy format=1 complete\n";
 
-/// Precedes an override of [`PASSWORD_FILE_KEY`], while the plain line names `zooid.users` for earlier releases.
+/// Precedes an override of [`PASSWORD_FILE_KEY`], while the plain line names `zooid.users`.
 const FORMAT_3: &str = "#format3 ";
 
 const OVERRIDES_HEADER: &str =
@@ -101,14 +100,14 @@ pub fn has_marker(text: &[u8]) -> bool {
     decode_lossy(text).contains(MARKER)
 }
 
-/// Whether release 0.1.2 has written the marker of the overrides, which can then lack settings of the policy.
+/// Whether the overrides have a marker but no `COMPLETE` line, so that settings of the policy can be missing.
 pub(crate) fn may_be_incomplete(overrides: &[u8]) -> bool {
     has_marker(overrides) && !decode_lossy(overrides).contains(COMPLETE.trim())
 }
 
 /// Returns the settings that the overrides file overrides.
 ///
-/// A plain line that names `zooid.users` as the password file only serves earlier releases, and is no override. If a command has
+/// A plain line that names `zooid.users` as the password file is no override. If a command has
 /// overridden the password file too, that value is in a hidden line with the prefix [`FORMAT_3`].
 pub(crate) fn parse_overrides(text: &[u8]) -> MarkedLines {
     let mut lines = settings_in(&override_lines(text));
@@ -251,7 +250,7 @@ pub(crate) fn parse_last_read(text: &[u8]) -> Option<[LastRead; 2]> {
         let (number, name) = fields.split_once(' ').unwrap_or((fields, ""));
         let value = u64::from_str_radix(number, 16).ok()?;
         match kind {
-            // The policy's ID, which only release 0.1.3 reads.
+            // The policy's ID, which is stored but not used.
             "policy" => {}
             "setting" => drop(settings.fingerprints.insert(name.to_owned(), value)),
             "user" => drop(users.fingerprints.insert(name.to_owned(), value)),
@@ -263,7 +262,7 @@ pub(crate) fn parse_last_read(text: &[u8]) -> Option<[LastRead; 2]> {
     Some([settings, users])
 }
 
-/// Returns the content of [`LAST_READ_FILE`]. Only release 0.1.3 reads `policy_id`.
+/// Returns the content of [`LAST_READ_FILE`]. The format includes `policy_id`, which the parser skips.
 pub(crate) fn format_last_read([settings, users]: [LastRead; 2], policy_id: i64) -> Vec<u8> {
     let mut text = format!("{LAST_READ_HEADER}policy {policy_id:x}\n");
     for (kind, read) in [("setting", settings), ("user", users)] {

@@ -34,7 +34,7 @@ pub enum MembershipChoice {
 /// Chooses the membership. `configured` has no members if the configuration lists none, or is invalid.
 ///
 /// `prefers_stored` decides where nothing can be compared: without configured members, and in a
-/// directory of version 0.1.1, which has no version 0.
+/// directory that has no version 0.
 pub fn choose_membership(
     configured: &Membership,
     stored: &StoredVersions,

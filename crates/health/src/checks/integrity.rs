@@ -241,7 +241,7 @@ fn waiting(survey: &Survey, integrity: &Integrity) -> Option<Finding> {
         match member.wait() {
             Some(own) if own.reason == wait.reason => wait.peers.extend(own.peers.clone()),
             Some(_) => {}
-            // An earlier release reports no reason.
+            // The report can have no reason.
             None => {
                 for id in member.data.iter().flat_map(|it| &it.waiting_for) {
                     wait.peers.entry(*id).or_default();

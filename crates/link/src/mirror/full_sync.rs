@@ -32,7 +32,7 @@ use crate::session::{create_protected, delete_if_present, has_transient_cause, i
 const ROLLBACK: &str = "rollback";
 /// Fewer deletions than this are not a [`MassDeletionError`].
 const MIN_MASS_DELETION: usize = 10;
-/// The only sign of a restore in a topic or a source of an earlier release. A restore skips at least 65,536 epochs, and
+/// The only sign of a restore in a topic or a source that reports no forks. A restore skips at least 65,536 epochs, and
 /// elections after the restore point may have used some of them.
 const MIN_RESTORE_EPOCH_JUMP: i64 = 0x8000;
 

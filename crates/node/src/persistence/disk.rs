@@ -86,7 +86,7 @@ enum QueuedJob {
     Other(DiskJob, Option<Box<IncomingSnapshot<'static>>>),
 }
 
-/// A member's disk operation, with the arguments for which the released [`DiskOp`] has no fields.
+/// A member's disk operation, with the arguments that [`DiskOp`] does not carry.
 pub struct DiskJob {
     /// The token with which its completion is reported.
     pub token: DiskOpId,

@@ -498,8 +498,8 @@ struct DigestChecker {
     file: PathBuf,
     /// The offset of the logged digests from the tree's, while it has a known cause.
     off_by: i64,
-    /// Whether a create below an exhausted child counter may have come since digests last agreed. Java,
-    /// and Zooid 0.1.0, then compute digests with the counter wrapped, although their trees keep it at its
+    /// Whether a create below an exhausted child counter may have come since digests last agreed. Stored
+    /// digests, such as Java's, can then be computed with the counter wrapped, although the tree keeps it at its
     /// maximum. The error spreads to every transaction until the leader has none in flight.
     counter_wrapped: bool,
     log: DigestLog,

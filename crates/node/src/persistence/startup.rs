@@ -170,7 +170,7 @@ fn complete(
             record.commit(&**files, &DataDirs::new(dirs.data_dir(), None))?;
         }
         epochs::persist(&**files, &dir, epochs)?;
-        // Released versions read this mark. The first snapshot would hide the loss from them.
+        // A server that ignores the record reads this mark. The first snapshot would hide the loss from it.
         has_lost_data = epochs::has_lost_data(&**files, &dir, is_new)?;
     }
     {

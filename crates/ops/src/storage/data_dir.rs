@@ -120,7 +120,7 @@ pub(crate) struct RestoreRecord {
     pub(crate) at: String,
     /// The [`data_files`] that the restore wrote, or `None` while it is unpacking.
     pub(crate) files: Option<Vec<(String, u64)>>,
-    /// A server does not start while this is `false`. Version 0.1.0 does not write it.
+    /// A server does not start while this is `false`. A stored marker can omit it.
     pub(crate) finished: Option<bool>,
 }
 

@@ -112,7 +112,7 @@ fn external_properties(config: &Config, copied: &[&[u8]]) -> Vec<String> {
         copied.iter().any(|text| {
             String::from_utf8_lossy(text)
                 .lines()
-                // An override that earlier releases ignore looks like a comment.
+                // An override with a `#format` prefix looks like a comment.
                 .filter(|line| !line.starts_with('#') || line.starts_with("#format"))
                 .any(|line| line.contains(name))
         })

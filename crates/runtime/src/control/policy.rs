@@ -130,7 +130,7 @@ impl Operation for FinishReload {
         })
         .await?;
         // The step has also tried to save the policy in `dataDir`. The change is in force even if that failed, but after a
-        // rollback to an earlier release that ignores the policy, the member would start from those outdated files.
+        // rollback to a server that ignores the policy, the member would start from those outdated files.
         let summary = server.access.read().clone().unwrap_or_default();
         match &summary.report.save_error {
             Some(why) => Err(format!(

@@ -71,7 +71,7 @@ pub struct PeerHosts {
     service: String,
     /// This server's host, if it uses `--peers`. A new pod is not listed yet, but shares its certificate.
     pub(crate) own_pod: OnceLock<String>,
-    /// The members' TLS settings. The wrapper keeps this released type unwind-safe.
+    /// The members' TLS settings. The wrapper keeps this type unwind-safe.
     tls: AssertUnwindSafe<Option<Context>>,
 }
 

@@ -74,7 +74,7 @@ pub(crate) fn restrict(file: &Path, denied: u32) -> io::Result<()> {
     }
 }
 
-/// Makes the overrides private if they hold a hash. Release 0.1.1 wrote them for all to read.
+/// Makes the overrides private if they hold a hash. An existing file can be world-readable.
 pub(crate) fn restrict_overrides(config: &Config) {
     let file = config.data_dir.join(OVERRIDES_FILE);
     if !secrets_of(&file).is_empty()

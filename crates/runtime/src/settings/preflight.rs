@@ -102,7 +102,7 @@ fn check_restore_finished(dirs: &DataDirs, files: &dyn FileSystem) -> Result<(),
     };
     let is_finished = match record["finished"].as_bool() {
         Some(is_finished) => is_finished,
-        // The restore of release 0.1.0 writes no `finished`, and adds `files` only on success. A server of that release starts even
+        // A marker without `finished` has `files` only if the restore succeeded. A server can have started on it even
         // without `files`. A snapshot is taken as a sign that one has done so, and an upgrade must not stop it from starting.
         None => record["files"].is_array() || !dirs.snapshots(files)?.is_empty(),
     };

@@ -357,7 +357,7 @@ impl CoreDependencies<'_> {
         self.shared
             .storage
             .configure(&mut boot.params, &mut boot.origin);
-        // Adds the forks of earlier releases. `unused_restore_epoch` has logged a failure.
+        // Adds the forks in the lineage file. `unused_restore_epoch` has logged a failure.
         if let Some(provenance) = &mut boot.origin.provenance
             && let Ok(lineage) = Lineage::new(dirs, provenance.timeline.clone())
         {

@@ -11,7 +11,7 @@ use zooid_http::client::Request;
 use zooid_tls::{Context, Settings, StoreFile};
 
 /// Names a directory with a service account's `token`, `ca.crt` and `namespace`. Unlike an option, it is
-/// ignored by earlier releases, which the chart can also run.
+/// ignored by an image that does not know it.
 const ACCOUNT_VARIABLE: &str = "ZOOID_SERVICE_ACCOUNT_DIR";
 
 /// The limit for a whole request.

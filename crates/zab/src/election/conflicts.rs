@@ -77,7 +77,7 @@ impl HistoryConflicts {
 
     /// Records a voter's LOOKING vote, and returns whether the election may count it.
     ///
-    /// This covers Java and earlier releases, which do not withdraw by themselves. It waits twice as
+    /// This covers servers that do not withdraw by themselves, such as Java. It waits twice as
     /// long, because a voter that gets no replies cannot detect the conflict.
     pub(super) fn admits(&mut self, sid: Sid, vote: &Notification<'_>, now: u64) -> bool {
         let voter = self.voters.entry(sid).or_default();

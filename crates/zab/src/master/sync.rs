@@ -11,8 +11,8 @@ use crate::java::JavaQuirk;
 use crate::mutations::RepairSafeguard;
 use crate::storage::history::{SyncEntries, SyncPlan};
 
-/// The protocol version in the FOLLOWERINFO or OBSERVERINFO of a learner that holds clients. Java and
-/// earlier releases accept any version from 0x10000.
+/// The protocol version in the FOLLOWERINFO or OBSERVERINFO of a learner that holds clients. Java
+/// accepts any version from 0x10000.
 pub(crate) const HOLDING_LEARNER_VERSION: i32 = 0x10002;
 
 /// How many transactions such a learner gets from the log. It could not defer more, at 64 bytes each.

@@ -1,7 +1,7 @@
 //! Encodes the fields that Zooid adds to LEADERINFO: flags and, with fast failover, an epoch.
 //!
 //! That epoch is the first since which every established leader has had fast failover. Java
-//! and earlier releases read only the protocol version before it. Its presence also announces that
+//! reads only the protocol version before it. Its presence also announces that
 //! the leader keeps [session deadlines](crate::core::deadlines).
 
 use zooid_proto::Reader;

@@ -16,7 +16,7 @@ pub(crate) fn encode_from(kind: i32, origin: i64, sessions: &[Touch]) -> Vec<u8>
     encode_packet(kind, origin, body)
 }
 
-/// Encodes a packet that the released packet types cannot express.
+/// Encodes a packet that the typed packets cannot express.
 pub(crate) fn encode_packet(kind: i32, zxid: i64, body: Vec<u8>) -> Vec<u8> {
     let packet = QuorumPacket {
         kind,

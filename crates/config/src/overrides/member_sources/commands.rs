@@ -98,8 +98,8 @@ impl MemberSources {
             return false;
         };
         if let Some(entry) = policy.settings.get(name) {
-            // `--unset` is meant for the policy's entry, unless the line is that entry: release 0.1.2 saved the policy's value as a
-            // line, and left a marker in the file. Removing only the entry would then leave the value in force.
+            // `--unset` is meant for the policy's entry, unless the line is that entry: a file with a marker has the policy's value
+            // as a line. Removing only the entry would then leave the value in force.
             let is_written_by_0_1_2 = self.config_marker != Marker::default();
             return is_written_by_0_1_2 && entry.value.as_deref() == Some(line);
         }

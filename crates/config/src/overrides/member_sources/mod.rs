@@ -35,7 +35,7 @@ use crate::sections::read;
 pub struct MemberSources {
     settings: Layers,
     users: Layers,
-    /// The marker of the operator's configuration file. Only release 0.1.2 writes one there.
+    /// The marker of the operator's configuration file. It has one only if the policy was saved there.
     config_marker: Marker,
     /// The same for the operator's password file.
     passwords_marker: Marker,
@@ -118,7 +118,7 @@ impl MemberSources {
             saved,
             &edits,
         );
-        // Release 0.1.2 saved the policy as lines of `zoo.cfg` if it could write that file. Such lines must not count as edits.
+        // A writable `zoo.cfg` can contain lines that were saved from the policy. Such lines must not count as edits.
         let is_config_writable = || file.is_some_and(os::is_writable);
         convert_settings(&mut settings, markers, &overrides, is_config_writable);
         let users_file = data_dir.join(USERS_FILE);
@@ -169,7 +169,7 @@ impl MemberSources {
         let last_read = saved_files::parse_last_read(&self.saved.last_read).map(|[_, users]| users);
         let is_first_read = last_read.is_none();
         // A missing password file is an error, because it must not remove users. The exception is a server with its own file that
-        // has read no user from the operator's: earlier releases stopped reading that file once they had their own.
+        // has read no user from the operator's: its data directory can date from when only its own file was read.
         let had_users = last_read
             .as_ref()
             .is_some_and(|it| !it.fingerprints.is_empty());
@@ -180,7 +180,7 @@ impl MemberSources {
         let own = own_text.as_deref().map(saved_files::parse_users);
         let (mut users, markers) =
             build_layers(NameKind::User, file, last_read, own, &self.saved.edits);
-        // Release 0.1.2 saved the policy's users in the operator's file. Those must not count as edits.
+        // The operator's file can contain users that were saved from the policy. Those must not count as edits.
         convert_users(&mut users, markers);
         // An empty file is probably being written, so it does not count as a deletion of the users that the policy holds.
         users.is_blank = passwords
@@ -381,7 +381,7 @@ impl MemberSources {
         self.passwords == other.passwords && self.saved.users == other.saved.users
     }
 
-    /// The latest version of `policy` that the files include: the overrides, or a `zoo.cfg` that release 0.1.2 has written.
+    /// The latest version of `policy` that the files include: the overrides, or a `zoo.cfg` with a marker.
     pub fn saved_version(&self, policy: &Policy) -> i64 {
         policy
             .version_in(&self.saved.overrides)

@@ -1,7 +1,7 @@
 //! Compares a server's files with its record, and plans the removal of what is damaged.
 //!
-//! Java and released versions ignore the record, so it may be stale. It counts only as far as no
-//! legitimate operation of theirs explains a difference.
+//! A server that ignores the record, such as Java, can have used the directory, so the record may be stale.
+//! It counts only as far as no legitimate operation of such a server explains a difference.
 
 use super::options::{Damage, ProgressFn, Redundancy, StartupError, StartupOptions};
 use super::prefix::{Prefix, PrefixSearch};

@@ -34,7 +34,7 @@ impl PrepContext<'_> {
         for wanted in [perms::ADMIN, perms::CREATE, perms::DELETE] {
             self.allowed(&node, wanted)?;
         }
-        // The client's member checks the subtree ACLs, but one that runs 0.1.3 sees only a create here.
+        // The client's member checks the subtree ACLs, but one without the extension sees only a create here.
         let (settings, ids) = (self.settings, self.requester.ids);
         let rules = self.requester.subtree_acls.and_then(|rules| rules.get());
         if rules.is_some_and(|rules| !rules.permits(settings, parent_path, perms::ADMIN, ids)) {

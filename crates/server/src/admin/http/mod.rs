@@ -218,7 +218,7 @@ async fn command(State(admin): State<Arc<AdminState>>, request: Request) -> Resp
         return refusal(StatusCode::OK, name, NOT_SERVING);
     }
     let mut by = None;
-    // The released `CommandEffect` has no variant for this command.
+    // `CommandEffect` has no variant for this command.
     let sheds = command.names[0] == shed::NAME;
     let needs_post = sheds || matches!(command.kind, CommandEffect::Restore);
     if needs_post || matches!(command.kind, CommandEffect::Snapshot) {
