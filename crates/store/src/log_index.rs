@@ -2,6 +2,9 @@
 //!
 //! The writer and all readers add the entries that they pass. A search of the file cannot replace
 //! this, because node data can imitate an entry.
+//!
+//! A log can be long, because it rolls only with a snapshot: cleanup jobs count files. The clones of a `DataDirs` share one
+//! index.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

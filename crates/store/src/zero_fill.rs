@@ -2,6 +2,9 @@
 //!
 //! A sync that reaches a hole must also persist the allocation of its blocks, which about doubles
 //! its latency. Writing zeros ahead of the log allocates the blocks for many syncs at once.
+//!
+//! The log thread writes the zeros itself, so they can never overwrite an entry. It uses the same kind of write as for
+//! entries, because a direct write must first evict any cached page.
 
 use std::ops::Range;
 

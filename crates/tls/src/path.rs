@@ -1,4 +1,7 @@
 //! Lists the certification paths that Java would try for a presented chain. Only names are compared here.
+//!
+//! AWS-LC validates one path at a time, never backtracks, and differs from Java in both directions. This module therefore
+//! chooses the paths, and `java_rules` and `revocation` add checks. `interop/auth/chains` compares the result with the JDK.
 
 use std::collections::VecDeque;
 

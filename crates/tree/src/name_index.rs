@@ -1,4 +1,7 @@
 //! Holds the state of paged listings: for each paged directory, its children sorted by name.
+//!
+//! One index serves all paging, including `/v1/children`. `name_sort` builds it in bounded steps during the first page
+//! requests, and transactions then maintain it. The price is that a search reads every page.
 
 use crate::arena::NodeId;
 use crate::name_sort::NameSort;

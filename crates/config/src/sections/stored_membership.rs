@@ -2,6 +2,10 @@
 //!
 //! The directory has every committed membership as `zoo.cfg.dynamic.VERSION`, and the lines that the
 //! server first had as version 0. It can therefore tell a file that is out of date from an edit.
+//!
+//! The price is that an edit back to an earlier membership looks stale, except in the newest dynamic file. Files that a
+//! copy from another ensemble leaves behind have no server in common with their successor, so recognising them needs no
+//! format of its own.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

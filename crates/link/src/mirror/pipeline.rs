@@ -1,4 +1,7 @@
 //! Sends multis to the target without waiting for each response, and recovers from failed ones.
+//!
+//! A link has its own write pipeline, because each of its transactions must begin with the conditional write of the
+//! checkpoint.
 
 use std::future::poll_fn;
 use std::pin::Pin;

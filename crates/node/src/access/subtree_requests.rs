@@ -1,4 +1,6 @@
 //! Counts this server's requests for each path that has a subtree ACL or a quota.
+//!
+//! Only sampled requests are attributed to a subtree ACL, because exact counters would cost every request.
 
 use crate::access::subtree_acls::SharedSubtreeAcls;
 use crate::metrics::hottest::Access;

@@ -1,5 +1,8 @@
 //! Shares a member among its connections by [`Cost`]: permits for expensive reads, and a window of
 //! writes in flight. `conn/pacing` decides which requests need either.
+//!
+//! The write window follows the commit latency of an idle member. A member cannot tell the queues of other members from
+//! distance, so windows that react to latency under load would enlarge each other.
 
 mod fair_queue;
 

@@ -1,5 +1,7 @@
 //! Holds a connection's replies until the ensemble has answered: the renewal of the
 //! session's lease, or the barrier of a linearizable read.
+//!
+//! No reply may let a client trust an expired session.
 
 use super::{Conn, FrameResult, ReceiveContext, RequestKind, State, Submission};
 use crate::clients::sessions::Session;

@@ -790,6 +790,8 @@ impl<'w> PrepContext<'w> {
     }
 
     /// The session is not checked, because an expired session gets here already marked as closing.
+    ///
+    /// It is one transaction, however large. If it were split, an election could revive a session without some of its locks.
     fn close_session<'b>(&mut self) -> Result<Txn<'b>, ErrorCode> {
         let session = self.requester.session.unwrap_or(0);
         let (mut paths, mut bytes, max_bytes) = (Vec::new(), 0, self.settings.max_txn_bytes());

@@ -3,6 +3,8 @@
 //! The kernel's thread states tell busy from dead. Unlike a progress counter, they cover every long
 //! operation, and also a core that waits for a CPU. Deadlocked threads sleep, and a frozen process stops
 //! the watchdog too, so both fall silent.
+//!
+//! The price is that an endless loop is detected only after `syncLimit`.
 
 use crate::platform;
 use crate::tasks::peer_connection::SideSender;

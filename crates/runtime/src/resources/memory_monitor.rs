@@ -2,6 +2,11 @@
 //!
 //! Their estimates bound them between two measurements. Each measurement corrects for everything that
 //! the estimates omit, such as fragmentation and caches.
+//!
+//! An embedded server relies on the estimates alone.
+//!
+//! Watches may use the memory that the tree leaves, and the largest watchers are disconnected when it grows. If they
+//! counted toward `maxTreeBytes`, one leaking client could stop all writes.
 
 use crate::platform;
 use crate::resources::memory_limit::MEMORY_RELEASE;

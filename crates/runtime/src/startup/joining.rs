@@ -1,6 +1,8 @@
 //! Adds a member that was invited or used `--peers` to the membership once it is in sync, and removes it
 //! when the file [`LEAVE`] appears or its StatefulSet shrinks. It sends ordinary reconfig requests with operator
 //! permissions: any server that may follow the leader may do this.
+//!
+//! `member add` itself changes no membership, so a host that never starts costs no failure tolerance.
 
 use crate::admin::cluster;
 use crate::admin::member::in_force;

@@ -1,6 +1,8 @@
 //! Reads the size of this pod's StatefulSet from the Kubernetes API.
 //!
 //! Nothing else tells a pod whether it is being removed or restarted.
+//!
+//! Hooks would run only under Helm. Reading the size needs no operator, only a read-only Role.
 
 use serde_json::Value;
 use std::io;

@@ -1,4 +1,6 @@
 //! Keeps the sizes of the subtrees that no quota counts, and counts them again when metrics are read.
+//!
+//! Exact counters would cost every request. The price is that a large subtree's size can be minutes old.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

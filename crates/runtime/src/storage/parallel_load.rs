@@ -2,6 +2,9 @@
 //!
 //! The caller reads the snapshot, and workers prepare its batches. The worker that finds the loader free adds
 //! every batch whose turn has come, so that this sequential step never waits for a thread to wake up.
+//!
+//! The tree crate has no threads: it divides the work, and the result does not depend on the schedule. The scheduler
+//! registers itself once per process, because every recovery would otherwise need it as an argument.
 
 use crate::resources::memory_limit::{MEMORY_RELEASE, at_most};
 use parking_lot::{Mutex, MutexGuard};

@@ -1,4 +1,7 @@
 //! Decides when a learner that has sent ACKEPOCH is synchronised, and when it may serve.
+//!
+//! No synchronisation may remove a proposal that a follower has applied. Java gets no protected tree unless the quorum
+//! needs it.
 
 use super::{Leader, Phase};
 use crate::core::{JAVA_REFUSAL, NextRole, PeerContext};

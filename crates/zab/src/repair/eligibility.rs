@@ -2,6 +2,9 @@
 //!
 //! An ordinary vote says that the candidate has everything that the voter has acknowledged. An
 //! *unproven* voter cannot know that from its own data, so it must learn it from the others.
+//!
+//! A member that has lost data must not outvote an intact one, and a leader must have every recorded commit. The
+//! simulator's model check explores both.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,8 @@
 //! Applies a subtree's rules to the nodes that act on it from outside: its fence, its quota and its ancestors' ACLs.
 //!
 //! Each of them can stop the subtree's writes, as `setACL` inside it can, so changing one needs ADMIN.
+//!
+//! A fence is checked on the leader, in `writes/prep`, because only the leader knows the fences in flight.
 
 use super::{SubtreeAcls, SubtreeCheck, SubtreeRule};
 use crate::Settings;

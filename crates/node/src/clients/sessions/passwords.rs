@@ -6,6 +6,8 @@
 //! Apache ZooKeeper accepts only the *public* password, which follows from the ID. Clients keep the password of their last
 //! handshake, so a member prepares a rollback by reconnecting them with that one. It does so only under
 //! [`PasswordMode::Public`], when every member accepts it.
+//!
+//! Marking the ID costs 16 bits of its clock, but a list of older sessions would have to be replicated.
 
 use super::password as public_password;
 use hmac::{Hmac, KeyInit, Mac};

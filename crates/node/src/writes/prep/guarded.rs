@@ -2,6 +2,8 @@
 //!
 //! Those commands use ordinary requests, so that they work with the leader of every release: a create with
 //! [`Rule::acl`], a single delete of any version, and the multis of [`replaced_paths`]. Only a server writes the policy.
+//!
+//! The price is that the same `delete` from an administrator's other client has the same effect.
 
 use super::PrepContext;
 use crate::access::acl::policy_acl;
