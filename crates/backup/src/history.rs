@@ -1,6 +1,4 @@
 //! Reads an ensemble's history from a backup, holding one log segment in memory at a time.
-//!
-//! - For a snapshot, that range is its fuzzy window: replay starts after `zxid()`, and is consistent only from `upto()`.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -5,8 +5,6 @@
 //! - A restore, a recovery or the loss of writes abandons a range of zxids. The server's
 //!   [epoch history](zooid_proto::timeline::Timeline) records those ranges, and members pass it on to each other.
 //! - A wiped or cloned ensemble reuses zxids. A [`TxnFingerprint`] distinguishes its transactions.
-//!
-//! Terms:
 
 use std::fmt;
 use std::io::ErrorKind;

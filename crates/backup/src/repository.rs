@@ -22,7 +22,7 @@ use zooid_store::{OsFileSystem, StoreError};
 
 /// The zstd compression level. This is the default, which is about as fast as a disk.
 const ZSTD_LEVEL: i32 = 3;
-/// The directory with the checksums of encrypted snapshots, format 1. Earlier releases ignore it.
+/// The directory with the checksums of encrypted snapshots, format 1. A backup can be without it.
 const CHECKSUMS: &str = "checksums-1";
 /// The first bytes of every encrypted object.
 const AGE_MAGIC: &[u8] = b"age-encryption.org/v1\n";

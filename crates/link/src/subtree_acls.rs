@@ -1,4 +1,4 @@
-//! Reports the source's subtree ACLs that the target lacks. A link does not replicate rules.
+//! Reports the source's subtree ACLs that are missing on the target.
 //!
 //! Both sides' rules come from a virtual node, because a link has only the source's HTTP port and the target's client port,
 //! and need not be an administrator. It never copies a rule, because the target has its own users.

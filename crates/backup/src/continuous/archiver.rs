@@ -1,6 +1,4 @@
 //! Performs the I/O of a member's rounds: reads the location, asks the state machine, and executes its step.
-//!
-//! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use super::findings::Findings;
 use super::head::{self, TimelineHead};

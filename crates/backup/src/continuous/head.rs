@@ -1,6 +1,4 @@
 //! Describes the end of each timeline at the location, and draws conclusions from comparing them.
-//!
-//! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use super::lease::{ArchiverTiming, released_checkpoint};
 use super::member::{BackupMember, Relation};

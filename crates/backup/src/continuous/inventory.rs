@@ -2,7 +2,6 @@
 //!
 //! - Listings are ordered, and bounded, by a segment's `zxid()`.
 //! - A *loss* is the disappearance of all snapshots. It is recorded as a predecessor that names the timeline itself.
-//! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use zooid_proto::zxid::counter;
 

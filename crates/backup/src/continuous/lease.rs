@@ -2,8 +2,6 @@
 //!
 //! A writer renews the checkpoint in each round. Clocks of different machines are never compared.
 //!
-//! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
-//!
 //! The lease only avoids duplicate work. Members exchange no messages about it, so a crashed writer is replaced only after
 //! a timeout.
 

@@ -12,7 +12,6 @@
 //! The three states on the right exist only within a [`TrackedTimeline`], and only `Writing` has a writer.
 //!
 //! - A member's *turn* to begin a timeline comes after a delay that grows with its rank, so that members do not each begin one.
-//! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use super::findings::Findings;
 use super::head::TimelineHead;

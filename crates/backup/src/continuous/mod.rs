@@ -8,6 +8,8 @@
 //! [`archiver`] performs the machine's steps against a [`host`], which is a server or the simulation. [`writer`] uploads,
 //! [`inventory`] follows the objects, and [`findings`] keeps what the member reports.
 //!
+//! `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
+//!
 //! # Terms
 //!
 //! - A *round* is a member's periodic backup work, normally once per `backup.intervalInSeconds`.

@@ -2,7 +2,6 @@
 //!
 //! - The *restorable limit* is the time at which a gap after the newest snapshot begins, or 0 without a snapshot. No later
 //!   point can be restored.
-//! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use zooid_proto::zxid::counter;
 

@@ -3,7 +3,6 @@
 //! - A checkpoint records that it is complete with `restorable_ms == time_ms`.
 //! - After a conflict, the writer closes the timeline.
 //! - A *merge* uploads the small log segments of many rounds again as one, from the local log.
-//! - `Rule::X.applies()` is always true in a server. Only tests disable a rule, to show that the simulation notices its absence.
 
 use zooid_proto::zxid::counter;
 

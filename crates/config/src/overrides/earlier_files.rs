@@ -3,7 +3,7 @@
 //! That release saved the policy among the operator's lines of a writable file, with a marker. The result is stored
 //! with the next save. Releases 0.1.1 and 0.1.3 need no conversion.
 //!
-//! - *incomplete*: overrides whose marker 0.1.2 has written, so that the policy's settings may be in `zoo.cfg` instead.
+//! Overrides are *incomplete* if 0.1.2 has written their marker, so that the policy's settings may be in `zoo.cfg` instead.
 
 use crate::overrides::policy::is_replicated;
 use crate::overrides::precedence::{Layers, MarkedLines, Marker, Original};

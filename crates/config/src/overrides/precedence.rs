@@ -5,7 +5,7 @@
 //!
 //! While an edit is pending, the member remembers the [`Original`] state to which an undo returns.
 //!
-//! - *retired*: a user's line that a command has replaced. It never counts as an edit again.
+//! A user's line is *retired* once a command has replaced it. It never counts as an edit again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

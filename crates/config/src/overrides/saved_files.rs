@@ -2,8 +2,7 @@
 //!
 //! The previous release and embedded servers start from the overrides and the users. Each of the two files has a marker.
 //!
-//! - *plain, hidden line*: a line of the overrides that every release reads, and one whose prefix makes it a comment for
-//!   earlier ones.
+//! A *plain* line of the overrides is an ordinary setting. A *hidden* line has a prefix that makes it look like a comment.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

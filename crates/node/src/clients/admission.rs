@@ -2,6 +2,7 @@
 //!
 //! A connection acquires a [`Permit`] for each request that it submits, and the request carries it until
 //! it is answered or dropped. The permit also holds the request's share of the write window.
+//! It releases that capacity exactly once, on drop.
 
 use crate::Settings;
 use crate::metrics::cost::Cost;

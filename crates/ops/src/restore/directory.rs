@@ -262,7 +262,7 @@ async fn fill(
             "cannot read the users and access rules of a later point: {error}. To restore earlier ones, add --policy-at {:#x}",
             unpacked.zxid
         ),
-        // Earlier releases restore such a backup.
+        // Such a backup must stay restorable.
         Err(error) => {
             notify(RestoreWarning::Damaged(format!(
                 "any later change of the access rules is lost: {error}"

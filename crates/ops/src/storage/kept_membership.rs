@@ -121,7 +121,8 @@ impl KeptMembership {
         let marker = void_marker(&self.base, named);
         write_atomically(&marker, "")
             .with_context(|| format!("cannot write {}", marker.display()))?;
-        // This covers a server that ignores the marker. The stored copy has the lines of the configured file, unless it is that file.
+        // This covers a server that ignores the marker.
+        // The stored copy has the lines of the configured file, unless it is that file.
         let copy = membership_file(&self.base, Some(named));
         if copy
             .canonicalize()

@@ -1,10 +1,8 @@
 //! Describes this server to the rounds of the backup.
 //!
 //! - `backup.member` can restrict the writer's role to one server ID.
-//! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
-//!   first transaction.
-//! - The *epoch history* records the first transaction of each epoch. The server stores it in its *provenance*, which also says
-//!   whether it is *recovering*: waiting to replace damaged or wrong data with a leader's.
+//! - The server stores the epoch history in its *provenance*, which also says whether it is *recovering*: waiting to
+//!   replace damaged or wrong data with a leader's.
 
 use crate::admin::cluster;
 use crate::state::Server;

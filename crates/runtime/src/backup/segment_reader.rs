@@ -2,8 +2,6 @@
 //! memory, so the backup adds no work to the core.
 //!
 //! - The local log has a gap where it was purged, or where the leader sent a snapshot instead.
-//! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
-//!   first transaction.
 
 use crate::state::Server;
 use std::sync::Arc;

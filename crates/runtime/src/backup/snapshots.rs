@@ -2,8 +2,6 @@
 //!
 //! - One snapshot can take many rounds. A request asks for a snapshot with a zxid of at least `from`. Its `upto` is the end
 //!   of the archived log.
-//! - An *epoch start* is a zxid with counter 0. An election produces it, and no transaction has it. An epoch is *idle* until its
-//!   first transaction.
 
 use crate::state::Server;
 use std::sync::Arc;

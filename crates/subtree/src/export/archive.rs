@@ -178,7 +178,7 @@ fn index(
         EntryType::Regular | EntryType::Continuous => false,
         _ => return Err("not a regular file or a directory".into()),
     };
-    // Only `export` leaves the owner blank. Its earlier versions stored such nodes as files.
+    // Only `export` leaves the owner blank. An existing archive can store such nodes as files.
     let is_exported = file.header().as_old().uid == [0; 8];
     if !is_directory && !is_exported && is_editor_artifact(name(&format!("/{path}"))) {
         return Err(format!(
