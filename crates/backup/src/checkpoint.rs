@@ -1,7 +1,7 @@
 //! Encodes a timeline's checkpoint.
 //!
 //! A *timeline* is one continuous history in a backup. Its *checkpoint* records how far it is complete, and who writes it.
-//! Releases up to 0.1.3 read a *legacy* checkpoint: the object `mark`, or format 1. *Format 2* is the same JSON with the key
+//! A *legacy* checkpoint is the object `mark`, or format 1. *Format 2* is the same JSON with the key
 //! `legacy`. A *fingerprint* is a transaction's time and checksum, and the *epoch history* records how each epoch began. Both
 //! distinguish ensembles that use the same zxids. A *position* is a zxid with its fingerprint, and a *gap* is a range of
 //! zxids `(after, upto]` that the backup lacks.
@@ -72,7 +72,7 @@ pub(crate) struct Predecessor {
     pub(crate) gap: Gap,
 }
 
-/// What a checkpoint of format 2 records about the checkpoints that releases up to 0.1.3 use.
+/// What a checkpoint of format 2 records about the legacy checkpoints.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct LegacyState {
     /// The checksum of the `mark` object that it supersedes.
@@ -81,7 +81,7 @@ pub(crate) struct LegacyState {
     /// The name of the newest checkpoint of format 1 that it supersedes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) format_1: Option<String>,
-    /// How often the writers of format 2 have tried to update them.
+    /// A count that the format requires. It is passed on unchanged.
     pub(crate) writes: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Stores each checkpoint of a timeline as a new object, and shares the timeline with earlier releases.
+//! Stores each checkpoint of a timeline as a new object.
 //!
 //! ```text
 //! checkpoints-2/TIMELINE/ffffffffffff/ff/fe-RANDOM
@@ -7,7 +7,7 @@
 //! The digits count down, so a listing of one key finds the newest checkpoint. They are split into directories of 256
 //! entries, because MinIO and file systems read a whole directory to list its first key.
 //!
-//! Releases up to 0.1.3 use a *legacy* checkpoint: the object `mark`, or format 1 where they have flagged the location as
+//! A *legacy* checkpoint is the object `mark`, or one of format 1 at a location that is flagged as
 //! immutable. Each checkpoint of format 2 names the legacy objects that its writer has seen. Any other one was written
 //! later, and takes precedence. That orders the two formats without a clock.
 //!
@@ -27,19 +27,11 @@ use crate::names::{ARCHIVE_DIR, CHECKPOINT_OBJECT, Timeline};
 
 const FORMAT_2_DIR: &str = "checkpoints-2";
 const FORMAT_1_DIR: &str = "checkpoints-1";
-/// While this object exists, earlier releases write format 1 instead of `mark`.
+/// Only a location with this object has checkpoints of format 1.
 pub(crate) const FORMAT_1_FLAG: &str = "immutable-1";
 
 /// The checkpoints of one directory differ in this many bits of their sequence numbers.
 pub(crate) const DIRECTORY_BITS: u32 = 8;
-
-/// A timeline's legacy checkpoint is updated beside format 2 at most this often. MinIO rewrites all versions of an object with each
-/// upload, and some of its releases refuse more than 10,000.
-const MAX_LEGACY_WRITES: u32 = 1000;
-
-/// Half of those writes may record mere progress, at this interval. Retention keeps the segments that a merged one
-/// replaces for longer, so an earlier release finds the one that continues its checkpoint.
-const LEGACY_REFRESH_INTERVAL_MS: i64 = 5 * 3_600_000;
 
 type Checkpoint = (StoredCheckpoint, CheckpointDetails);
 
@@ -66,14 +58,10 @@ pub(crate) struct CheckpointStore {
 struct CheckpointCursor {
     next_sequence: u64,
     legacy_state: LegacyState,
-    /// The checkpoint that an earlier release reads.
-    legacy: Option<Checkpoint>,
-    /// Whether the location has [`FORMAT_1_FLAG`].
-    uses_format_1: bool,
 }
 
 impl CheckpointStore {
-    /// Reads a timeline's newest checkpoint: that of format 2, unless an earlier release has written one since. It
+    /// Reads a timeline's newest checkpoint: that of format 2, unless a legacy one is newer. It
     /// remembers what it has seen for the next write. Returns `None` if the timeline has none that is well-formed.
     pub(crate) async fn read(
         &self,
@@ -118,15 +106,13 @@ impl CheckpointStore {
         let cursor = CheckpointCursor {
             next_sequence: next_sequence(name.as_deref()),
             legacy_state: state,
-            legacy: latest_legacy(mark.as_ref(), format_1.as_ref()),
-            uses_format_1,
         };
         self.cursors().insert(timeline.clone(), cursor);
         Ok(new_legacy.or(newest))
     }
 
     /// Stores the checkpoint after the one that was last read or written here, or else the first one. It does not
-    /// supersede what an earlier release has written since, so that release's claim is never missed.
+    /// supersede a legacy checkpoint that was written since, so that writer's claim is never missed.
     pub(crate) async fn write(
         &self,
         objects: &impl CheckpointObjects,
@@ -134,13 +120,11 @@ impl CheckpointStore {
         checkpoint: Checkpoint,
     ) -> Result<(), BackupError> {
         let mut cursor = self.cursors().get(timeline).cloned().unwrap_or_default();
-        if cursor.is_legacy_outdated(&checkpoint) {
-            // Failed attempts count too, so that a bucket that always refuses is not asked forever.
-            cursor.legacy_state.writes += 1;
-            // An immutable bucket refuses this. An earlier release then finds the end of the timeline by listing it.
-            if let Err(error) = cursor.write_legacy(objects, timeline, &checkpoint).await {
-                tracing::debug!(%error, "cannot update the checkpoint for earlier releases");
-            }
+        // Timelines are found by listing `archive-1`, where `mark` is the first object of a new one.
+        if cursor.legacy_state.mark_crc32.is_none()
+            && let Err(error) = cursor.write_mark(objects, timeline, &checkpoint).await
+        {
+            tracing::debug!(%error, "cannot create the timeline's mark");
         }
         let name = format_2_name(timeline, cursor.next_sequence, objects.random()?);
         let text = cursor.legacy_state.encode(&checkpoint.0, &checkpoint.1);
@@ -148,10 +132,9 @@ impl CheckpointStore {
         cursor.next_sequence = cursor.next_sequence.saturating_add(1);
         self.cursors().insert(timeline.clone(), cursor.clone());
         match objects.put(&name, &text).await {
-            // Credentials that are limited to `archive-1` have worked with earlier releases.
             Err(refusal) if refusal.is_refusal() => {
-                // Fall back to the legacy checkpoint alone. If that fails too, the refusal is the error to report.
-                let written = cursor.write_legacy(objects, timeline, &checkpoint).await;
+                // Credentials that are limited to `archive-1` can still replace `mark`. If that fails too, the refusal is the error to report.
+                let written = cursor.write_mark(objects, timeline, &checkpoint).await;
                 self.cursors().insert(timeline.clone(), cursor);
                 written.map_err(|_| refusal)
             }
@@ -166,58 +149,21 @@ impl CheckpointStore {
 }
 
 impl CheckpointCursor {
-    /// Whether to update the legacy checkpoint along with `next`. A new zxid and time alone are copied only rarely, because an
-    /// earlier release also finds them by listing the log. Any other change is copied at once, within [`MAX_LEGACY_WRITES`].
-    fn is_legacy_outdated(&self, (next, next_details): &Checkpoint) -> bool {
-        let writes = self.legacy_state.writes;
-        if writes >= MAX_LEGACY_WRITES {
-            return false;
-        }
-        // Earlier releases have no checkpoint of this timeline yet.
-        let Some((legacy, details)) = &self.legacy else {
-            return true;
-        };
-        let age_ms = next.mark.time_ms.saturating_sub(legacy.mark.time_ms);
-        let is_refresh_due = age_ms >= LEGACY_REFRESH_INTERVAL_MS && writes < MAX_LEGACY_WRITES / 2;
-        let has_other_writer =
-            legacy.writer_id != next.writer_id || legacy.mark.member != next.mark.member;
-        // A checkpoint is complete if everything up to its time is restorable, with no snapshot upload pending.
-        let has_completeness_changed = legacy.is_complete() != next.is_complete();
-        // `continued_in` names the timeline that supersedes this one. The details include the epoch history, keys and gaps.
-        is_refresh_due
-            || has_other_writer
-            || legacy.continued_in != next.continued_in
-            || has_completeness_changed
-            || details != next_details
-    }
-
-    /// Stores the checkpoint where earlier releases read it, and notes that object as seen, so that it does not count
-    /// as theirs.
-    async fn write_legacy(
+    /// Stores the checkpoint as `mark`, and notes that object as seen.
+    async fn write_mark(
         &mut self,
         objects: &impl CheckpointObjects,
         timeline: &Timeline,
         checkpoint: &Checkpoint,
     ) -> Result<(), BackupError> {
         let text = checkpoint.0.encode(&checkpoint.1);
-        if self.uses_format_1 {
-            // The bitwise complement counts down, so that the newest name sorts first.
-            let countdown = !next_sequence(self.legacy_state.format_1.as_deref());
-            let name = format!("{countdown:016x}-{:08x}", objects.random()?);
-            let directory = format_1_dir(timeline);
-            objects.put(&format!("{directory}/{name}"), &text).await?;
-            self.legacy_state.format_1 = Some(name);
-        } else {
-            objects.put(&mark_name(timeline), &text).await?;
-            self.legacy_state.mark_crc32 = Some(crc32fast::hash(text.as_bytes()));
-        }
-        self.legacy = Some(checkpoint.clone());
+        objects.put(&mark_name(timeline), &text).await?;
+        self.legacy_state.mark_crc32 = Some(crc32fast::hash(text.as_bytes()));
         Ok(())
     }
 }
 
-/// Returns the legacy checkpoint with the higher zxid, as release 0.1.3 does. An earlier release may have replaced
-/// `mark` after its lock expired.
+/// Returns the legacy checkpoint with the higher zxid. `mark` may have been replaced after its lock expired.
 fn latest_legacy(mark: Option<&Checkpoint>, format_1: Option<&Checkpoint>) -> Option<Checkpoint> {
     let candidates = mark.into_iter().chain(format_1);
     candidates.max_by_key(|(it, _)| it.mark.zxid).cloned()

@@ -8,10 +8,9 @@ use zooid_proto::zxid::{counter, make};
 
 use super::Simulation;
 use super::objects::timeline_of;
-use super::scenario::Scenario;
 use super::world::{ORIGINAL, RETENTION_MS, StoredTimeline, Txn, World, find, last_upto};
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
-use crate::checkpoint_store::{CheckpointObjects, CheckpointStore, FORMAT_1_FLAG, mark_name};
+use crate::checkpoint_store::{CheckpointObjects, CheckpointStore, FORMAT_1_FLAG};
 use crate::continuous::host::{ArchiverHost, ClockReading, LogUpload, SnapshotRequest};
 use crate::continuous::member::BackupMember;
 use crate::coverage::LogCoverage;
@@ -25,8 +24,7 @@ pub(super) struct SimulatedHost {
     simulation: Rc<Simulation>,
     server: usize,
     keys: EncryptionKeys,
-    /// `None` in a process of release 0.1.3.
-    checkpoints: Option<CheckpointStore>,
+    checkpoints: CheckpointStore,
     /// The snapshot in progress, and when its upload ends.
     snapshot: Option<(BackupObject, i64)>,
     /// The result of the retention pass, and when it ends.
@@ -35,12 +33,8 @@ pub(super) struct SimulatedHost {
 
 impl SimulatedHost {
     pub(super) fn new(simulation: Rc<Simulation>, server: usize) -> SimulatedHost {
-        let is_earlier_release = {
-            let world = &mut simulation.world.borrow_mut();
-            world.scenario == Scenario::MixedReleases && world.chance(40)
-        };
         SimulatedHost {
-            checkpoints: (!is_earlier_release).then(CheckpointStore::default),
+            checkpoints: CheckpointStore::default(),
             simulation,
             server,
             keys: EncryptionKeys::default(),
@@ -276,13 +270,7 @@ impl ArchiverHost for SimulatedHost {
         &self,
         timeline: &Timeline,
     ) -> Result<(Option<StoredCheckpoint>, CheckpointDetails), BackupError> {
-        let (checkpoint, details) = match &self.checkpoints {
-            Some(store) => store.read(self, timeline).await?,
-            None => {
-                (self.get(&mark_name(timeline)).await?).and_then(|it| StoredCheckpoint::decode(&it))
-            }
-        }
-        .unzip();
+        let (checkpoint, details) = self.checkpoints.read(self, timeline).await?.unzip();
         Ok((checkpoint, details.unwrap_or_default()))
     }
 
@@ -292,13 +280,8 @@ impl ArchiverHost for SimulatedHost {
         checkpoint: StoredCheckpoint,
         details: CheckpointDetails,
     ) -> Result<(), BackupError> {
-        match &self.checkpoints {
-            Some(store) => store.write(self, timeline, (checkpoint, details)).await,
-            None => {
-                self.put(&mark_name(timeline), &checkpoint.encode(&details))
-                    .await
-            }
-        }
+        let store = &self.checkpoints;
+        store.write(self, timeline, (checkpoint, details)).await
     }
 
     async fn list_log(

@@ -185,14 +185,6 @@ fn seeds() {
 }
 
 #[test]
-fn members_of_release_0_1_3_share_the_timeline() {
-    let seeds = std::env::var("SEEDS").map_or(20, |it| it.parse().unwrap());
-    for seed in 0..seeds {
-        run_scenario(seed, Scenario::MixedReleases).unwrap_or_else(|it| panic!("{it}"));
-    }
-}
-
-#[test]
 fn seeds_that_have_found_a_fault_pass() {
     for seed in [634, 2143, 2295, 2442, 3733, 5373, 8702] {
         run(seed).unwrap();

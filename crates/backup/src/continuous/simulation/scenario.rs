@@ -15,8 +15,6 @@ pub(super) enum Scenario {
     Everything,
     /// The objects disappear. It has its own faults and checks, in `lost_backup`.
     LostBackup,
-    /// Each process that starts can be of release 0.1.3, which knows only `mark`.
-    MixedReleases,
 }
 
 impl Scenario {
