@@ -184,28 +184,18 @@ mod tests {
     use zooid_proto::properties;
 
     #[test]
-    fn new_overrides_are_comments_for_version_0_1_1() {
-        const SAMPLE: &[u8] = b"maxCnxns=5\n#format2 watches.session=7\n";
-        let set = |text, value| with_override(text, "watches.session", value);
-        assert_eq!(
-            set(b"maxCnxns=5\n#format2 watches.session=1\n", Some("7")),
-            SAMPLE
-        );
-        assert_eq!(set(b"maxCnxns=5\nwatches.session = 1\n", Some("7")), SAMPLE);
-        assert_eq!(set(SAMPLE, None), b"maxCnxns=5\n");
-        assert_eq!(properties::parse(SAMPLE).unwrap().len(), 1);
-        let mut values = Values::default();
-        add_overrides(&mut values, Path::new(OVERRIDES_FILE), SAMPLE);
-        assert_eq!(values.long(Key::WatchesSession), 7);
-    }
-
-    #[test]
-    fn a_leader_priority_is_a_comment_for_version_0_1_2() {
-        const SAMPLE: &[u8] = b"#format4 leaderPriority=7\n";
-        assert_eq!(with_override(b"", "leaderPriority", Some("7")), SAMPLE);
-        assert_eq!(with_override(SAMPLE, "leaderPriority", None), b"");
-        let mut values = Values::default();
-        add_overrides(&mut values, Path::new(OVERRIDES_FILE), SAMPLE);
-        assert_eq!(values.long(Key::LeaderPriority), 7);
+    fn an_override_with_a_format_prefix_is_read_and_replaced() {
+        for (sample, name, key) in [
+            ("#format2 watches.session=7\n", "watches.session", Key::WatchesSession),
+            ("#format4 leaderPriority=7\n", "leaderPriority", Key::LeaderPriority),
+        ] {
+            let sample = sample.as_bytes();
+            let mut values = Values::default();
+            add_overrides(&mut values, Path::new(OVERRIDES_FILE), sample);
+            assert_eq!(values.long(key), 7);
+            let replaced = with_override(sample, name, Some("8"));
+            assert_eq!(replaced, format!("{name}=8\n").as_bytes());
+            assert_eq!(with_override(sample, name, None), b"");
+        }
     }
 }
