@@ -2,7 +2,7 @@
 //!
 //! `precedence` has the rules. `member_sources` applies them to one member's files.
 
-pub(crate) mod earlier_files;
+pub(crate) mod earlier_formats;
 pub(crate) mod edits_file;
 pub(crate) mod member_sources;
 pub(crate) mod misspelling;

@@ -186,8 +186,16 @@ mod tests {
     #[test]
     fn an_override_with_a_format_prefix_is_read_and_replaced() {
         for (sample, name, key) in [
-            ("#format2 watches.session=7\n", "watches.session", Key::WatchesSession),
-            ("#format4 leaderPriority=7\n", "leaderPriority", Key::LeaderPriority),
+            (
+                "#format2 watches.session=7\n",
+                "watches.session",
+                Key::WatchesSession,
+            ),
+            (
+                "#format4 leaderPriority=7\n",
+                "leaderPriority",
+                Key::LeaderPriority,
+            ),
         ] {
             let sample = sample.as_bytes();
             let mut values = Values::default();

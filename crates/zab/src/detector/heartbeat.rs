@@ -228,11 +228,14 @@ mod tests {
         for length in 4..64 {
             assert_eq!(Heartbeat::read(&expected[4..length]), None);
         }
-        let of_0_1_2 = Heartbeat::read(&expected[4..64]).unwrap();
-        assert_eq!((of_0_1_2.report.disk_ms, of_0_1_2.report.priority), (9, 0));
-        let of_0_1_3 = Heartbeat::read(&expected[4..68]).unwrap().report;
+        let with_disk = Heartbeat::read(&expected[4..64]).unwrap();
         assert_eq!(
-            (of_0_1_3.priority, of_0_1_3.voters),
+            (with_disk.report.disk_ms, with_disk.report.priority),
+            (9, 0)
+        );
+        let with_priority = Heartbeat::read(&expected[4..68]).unwrap().report;
+        assert_eq!(
+            (with_priority.priority, with_priority.voters),
             (10, VoterBits::default())
         );
         expected.push(0xff);

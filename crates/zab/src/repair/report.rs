@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn trailers_1_to_3_follow_the_report_of_0_1_1() {
+    fn trailers_1_to_3_follow_the_base_report() {
         let trailer =
             b"\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\x01\0\0\0\x02\0\0\0\x01m\0\0\0\0\0\0\0\x09";
         let second = b"\0\0\0\0\0\0\x01\0";

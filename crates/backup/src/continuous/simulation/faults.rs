@@ -64,9 +64,7 @@ pub(super) async fn run(simulation: Rc<Simulation>) {
             operator.start_clone().await;
         }
         let kind = match scenario {
-            Scenario::Clones => {
-                Scenario::ALL[operator.act(|world| world.below(2)) as usize]
-            }
+            Scenario::Clones => Scenario::ALL[operator.act(|world| world.below(2)) as usize],
             Scenario::Everything => Scenario::ALL[operator.act(|world| world.below(6)) as usize],
             _ => scenario,
         };

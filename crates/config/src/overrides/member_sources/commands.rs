@@ -100,8 +100,8 @@ impl MemberSources {
         if let Some(entry) = policy.settings.get(name) {
             // `--unset` is meant for the policy's entry, unless the line is that entry: a file with a marker has the policy's value
             // as a line. Removing only the entry would then leave the value in force.
-            let is_written_by_0_1_2 = self.config_marker != Marker::default();
-            return is_written_by_0_1_2 && entry.value.as_deref() == Some(line);
+            let has_marker = self.config_marker != Marker::default();
+            return has_marker && entry.value.as_deref() == Some(line);
         }
         let has_override = matches!(self.settings.decide(name, policy), Decision::Local(_));
         // The server's own users override the password file.
