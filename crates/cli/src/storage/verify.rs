@@ -101,7 +101,7 @@ fn render(report: &Report, repair: &RepairState, dirs: &DataDirs) -> String {
         };
         format!(
             "preserved {} ({} bytes): {content}",
-            &copy.locations, copy.bytes
+            copy.locations, copy.bytes
         )
     }));
     lines.extend(

@@ -181,7 +181,6 @@ pub(crate) fn add_overrides(values: &mut Values, path: &Path, text: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zooid_proto::properties;
 
     #[test]
     fn an_override_with_a_format_prefix_is_read_and_replaced() {

@@ -149,7 +149,7 @@ mod tests {
             text: Some(format!("dataDir=/data\nclientPort=2181\n{text}").into_bytes()),
             ..ConfigSources::default()
         };
-        at(&compare(&sample, Some(&sources)), level)
+        at(&compare(sample, Some(&sources)), level)
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl Pipeline {
         let reading = ReadContext {
             subtree_acls: &self.subtree_acls,
             denials: RequestDenials::default(),
-            settings: &*self.settings,
+            settings: &self.settings,
             tree,
             watches: &shared.watches,
             handle,
