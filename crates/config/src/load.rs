@@ -146,7 +146,7 @@ pub fn check_with(
         let level = match warning.level {
             WarningSeverity::Note => "note",
             WarningSeverity::Warning => "warning",
-            WarningSeverity::Danger => "DANGER",
+            WarningSeverity::Danger | WarningSeverity::Unenforced => "DANGER",
         };
         let _ = writeln!(text, "{level}: {warning}");
     }

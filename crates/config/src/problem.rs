@@ -58,6 +58,8 @@ pub enum WarningSeverity {
     Warning,
     /// Data or access is at risk.
     Danger,
+    /// A setting looks like a security requirement, which the server does not enforce.
+    Unenforced,
 }
 
 /// A configuration warning, which does not prevent startup.

@@ -135,10 +135,12 @@ fn validate(file: &Path) -> Vec<Finding> {
         let level = match warning.level {
             zooid_config::WarningSeverity::Note => return None,
             zooid_config::WarningSeverity::Warning => Level::Note,
-            zooid_config::WarningSeverity::Danger => Level::Risk,
+            zooid_config::WarningSeverity::Danger | zooid_config::WarningSeverity::Unenforced => {
+                Level::Risk
+            }
         };
         Some(match &warning.origin {
-            Some(origin) if warning.is_unknown_security_key() => (
+            Some(origin) if warning.level == zooid_config::WarningSeverity::Unenforced => (
                 level,
                 Some(origin.to_string()),
                 "unknown security setting, which the server does not enforce".to_owned(),

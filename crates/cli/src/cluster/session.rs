@@ -134,17 +134,19 @@ pub(crate) fn run(args: SessionArgs) -> anyhow::Result<ExitCode> {
             admin,
             ..
         } => {
-            let (all, failures) =
-                admin.run(async |admin| sessions::list(admin, sessions.as_ref()).await)?;
+            let sessions::SessionList {
+                sessions: all,
+                failures,
+                has_quorum,
+            } = admin.run(async |admin| sessions::list(admin, sessions.as_ref()).await)?;
             warn_of_members(&failures);
-            let is_current = !zooid_ops::clients::sessions::lacks_quorum(&failures);
             match json {
-                _ if all.is_empty() && !is_current => {}
+                _ if all.is_empty() && !has_quorum => {}
                 true => print_json(&all)?,
                 false => print(&list_text(&all))?,
             }
             ensure!(
-                is_current,
+                has_quorum,
                 "the sessions are unknown, because the ensemble has no quorum: see `zooid status`"
             );
         }
@@ -156,7 +158,11 @@ pub(crate) fn run(args: SessionArgs) -> anyhow::Result<ExitCode> {
 }
 
 async fn close(admin: &Administrator, selector: &Selector) -> anyhow::Result<()> {
-    let (selected, failures) = sessions::list(admin, Some(selector)).await?;
+    let sessions::SessionList {
+        sessions: selected,
+        failures,
+        ..
+    } = sessions::list(admin, Some(selector)).await?;
     warn_of_members(&failures);
     ensure!(
         !selected.is_empty(),

@@ -32,7 +32,7 @@ pub(crate) fn run(sources: ConfigSources, level: Option<String>) -> ExitCode {
     for warning in &loaded.warnings {
         match warning.level {
             WarningSeverity::Note => tracing::info!("{warning}"),
-            _ if warning.is_unknown_security_key() => tracing::error!("{warning}"),
+            WarningSeverity::Unenforced => tracing::error!("{warning}"),
             _ => tracing::warn!("{warning}"),
         }
     }

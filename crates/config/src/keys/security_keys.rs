@@ -5,7 +5,7 @@
 
 use crate::keys::lookup::{is_key, nearest};
 use crate::keys::table::Key;
-use crate::problem::{Warning, WarningSeverity};
+use crate::problem::WarningSeverity;
 
 /// A name is security-related if one of its words starts with one of these.
 const STEMS: &str = "acl allowlist audit auth cert cipher credential crl encrypt fips https kerberos keystore \
@@ -15,7 +15,7 @@ const STEMS: &str = "acl allowlist audit auth cert cipher credential crl encrypt
 /// The namespaces of the JVM and of libraries, such as `com.sun.management.jmxremote.ssl`.
 const JVM_NAMESPACES: [&str; 7] = ["com.", "io.", "java.", "javax.", "jdk.", "org.", "sun."];
 
-/// Marks the warning, because the released [`Warning`] has no field for its kind.
+/// The text of a [`WarningSeverity::Unenforced`].
 pub(crate) const NOT_ENFORCED: &str =
     "looks like a security setting, which this server does not enforce: correct or remove it";
 
@@ -55,13 +55,6 @@ pub fn is_unknown_security_key(name: &str) -> bool {
     !is_key(name) && !is_key(short) && looks_like_security(name)
 }
 
-impl Warning {
-    /// Whether this reports an unknown key that looks like a security setting.
-    pub fn is_unknown_security_key(&self) -> bool {
-        self.text.starts_with(NOT_ENFORCED)
-    }
-}
-
 /// Returns the severity and the text of the warning about an unknown key.
 pub(crate) fn describe_unknown(name: &str, suggestion: Option<&str>) -> (WarningSeverity, String) {
     let text = match suggestion {
@@ -69,7 +62,10 @@ pub(crate) fn describe_unknown(name: &str, suggestion: Option<&str>) -> (Warning
         None => format!("{name} is unknown and has no effect"),
     };
     match looks_like_security(name) {
-        true => (WarningSeverity::Danger, format!("{NOT_ENFORCED} ({text})")),
+        true => (
+            WarningSeverity::Unenforced,
+            format!("{NOT_ENFORCED} ({text})"),
+        ),
         false => (WarningSeverity::Warning, text),
     }
 }

@@ -471,7 +471,7 @@ fn crl_files(v: &mut Values, side: TlsScope) -> Vec<PathBuf> {
             "{NOT_ENFORCED} (revocation checks need {})",
             side.name(Key::SslCrlFiles)
         );
-        v.warn_key(WarningSeverity::Danger, Key::CheckRevocation, text);
+        v.warn_key(WarningSeverity::Unenforced, Key::CheckRevocation, text);
     }
     if side.bool(v, Key::SslCrl, false)
         && files.is_empty()

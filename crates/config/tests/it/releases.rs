@@ -25,7 +25,9 @@ fn an_unknown_security_key_is_reported_and_the_file_loads() {
     let is_reported = |line: String| {
         let warnings = load(&line).warnings;
         assert!(!format!("{warnings:?}").contains("s3cret"));
-        warnings.iter().any(|one| one.is_unknown_security_key())
+        warnings
+            .iter()
+            .any(|one| one.level == zooid_config::WarningSeverity::Unenforced)
     };
     let security = "ssl.peer.trustStore.location admin.keyStore metricsProvider.ssl.crl strictACLs \
                     requireTLS admin.requireAuthentication slQuorum skipacl";
@@ -120,7 +122,9 @@ fn revocation_checks_of_the_jvm_need_files() {
         let option = "-Dcom.sun.net.ssl.checkRevocation=true";
         let warnings = load(&format!("secureClientPort=1\n{STORES}\n{option}\n{line}")).warnings;
         assert_eq!(
-            warnings.iter().any(|one| one.is_unknown_security_key()),
+            warnings
+                .iter()
+                .any(|one| one.level == zooid_config::WarningSeverity::Unenforced),
             is_reported
         );
     }

@@ -36,6 +36,7 @@ impl LimitPreview {
     ) -> anyhow::Result<LimitPreview> {
         let rules = limits::list(admin.session().await?).await?;
         let listed = sessions::list(admin, None).await;
+        let listed = listed.map(|it| (it.sessions, it.failures));
         let (mut sessions, failures) =
             listed.unwrap_or_else(|error| (Vec::new(), vec![format!("all members: {error:#}")]));
         let users = sessions

@@ -12,9 +12,6 @@ use zooid_runtime::control::sessions::{CloseSession, ListSessions, ListedSession
 
 use crate::administrator::{Administrator, MemberEndpoint};
 
-/// The last failure of a list that may be outdated.
-pub(crate) const NO_LEADER: &str = "recent changes: no member has a leader";
-
 /// Selects sessions by ID, client address or user.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -77,22 +74,33 @@ pub struct Session {
     reporter: MemberEndpoint,
 }
 
-/// Returns the selected sessions, the busiest first, and a message for each member that did not answer. The
-/// administrator's own session is omitted.
+/// The result of [`list`].
+#[derive(Debug)]
+pub struct SessionList {
+    /// The selected sessions, the busiest first.
+    pub sessions: Vec<Session>,
+    /// A message for each member that did not answer.
+    pub failures: Vec<String>,
+    /// Whether a member has a leader. The list may be outdated otherwise.
+    pub has_quorum: bool,
+}
+
+/// Lists the selected sessions, except the administrator's own.
 ///
 /// # Errors
 /// No member answers.
 pub async fn list(
     admin: &Administrator,
     selector: Option<&Selector>,
-) -> anyhow::Result<(Vec<Session>, Vec<String>)> {
+) -> anyhow::Result<SessionList> {
     let (mut replies, mut failures) = admin.gather(&ListSessions::default()).await?;
+    let has_quorum = replies.iter().any(|(_, reply)| reply.is_running);
     // A member outside the quorum keeps sessions that have ended.
-    if replies.iter().any(|(_, reply)| reply.is_running) {
+    if has_quorum {
         let stale = replies.extract_if(.., |(_, reply)| !reply.is_running);
         failures.extend(stale.map(|(member, _)| format!("{member}: it has no leader")));
     } else {
-        failures.push(NO_LEADER.to_owned());
+        failures.push("recent changes: no member has a leader".to_owned());
     }
     let since_ms = |one: &ListedSession| one.connection.as_ref().map(|it| it.since_ms);
     let mut by_id = BTreeMap::<i64, Session>::new();
@@ -128,7 +136,11 @@ pub async fn list(
                 .map(|it| it.requests_per_second),
         )
     });
-    Ok((sessions, failures))
+    Ok(SessionList {
+        sessions,
+        failures,
+        has_quorum,
+    })
 }
 
 /// Closes a listed session, unless it has ended since.
@@ -141,11 +153,6 @@ pub async fn close(admin: &Administrator, session: &Session) -> anyhow::Result<(
     closed
         .map(drop)
         .with_context(|| format!("cannot close session {id} on {member}"))
-}
-
-/// Whether the failures of a session list show that the ensemble has no quorum.
-pub fn lacks_quorum(failures: &[String]) -> bool {
-    failures.iter().any(|it| it == NO_LEADER)
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ pub fn check_settings(mut sources: ConfigSources) -> Vec<SettingIssue> {
     });
     let warnings = examined.warnings.iter().map(|warning| SettingIssue {
         severity: match warning.level {
-            _ if warning.is_unknown_security_key() => Severity::Refused,
+            WarningSeverity::Unenforced => Severity::Refused,
             WarningSeverity::Danger => Severity::Danger,
             WarningSeverity::Note | WarningSeverity::Warning => Severity::Note,
         },
