@@ -28,3 +28,10 @@ jobs:
       name: advisories
       timeout-minutes: 30
       script: cargo xtask test advisories
+
+  semver:
+    uses: ./.github/workflows/test.yml
+    with:
+      name: semver
+      timeout-minutes: 60
+      script: cargo xtask test semver

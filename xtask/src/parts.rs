@@ -139,6 +139,10 @@ const TIMEOUT_S: u64 = 25 * 60;
 /// On a slow machine, the duration of a cold build with all tests, or of all suites.
 const LONG_TIMEOUT_S: u64 = 45 * 60;
 
+/// The only earlier release that the tests run, because an upgrade and a rollback span one release.
+pub(crate) const PREVIOUS_VERSION: &str = "0.1.4";
+pub(crate) const PREVIOUS_COMMIT: &str = "f416be3581699b3fec2f1024c6cb1604a3f450fd";
+
 const DENY: &[&str] = &[
     "cargo", "deny", "--locked", "check", "bans", "licenses", "sources",
 ];
@@ -423,6 +427,17 @@ pub(crate) const ADVISORIES: Part = part(
     &["cargo-deny"],
     Kind::Command(&["cargo", "deny", "--locked", "check", "advisories"]),
     "RustSec advisories for the dependencies",
+)
+.only_by_name();
+
+/// Runs nightly and by name, because the tool and the documentation of two versions take minutes to build.
+pub(crate) const SEMVER: Part = part(
+    Checks,
+    "semver",
+    0,
+    &["cargo-semver-checks"],
+    Kind::Command(&["xtask/semver.sh", PREVIOUS_COMMIT]),
+    "the Rust API of zooid-client, zooid-recipes and zooid-test against the previous release",
 )
 .only_by_name();
 

@@ -67,7 +67,15 @@ const TOOLS: &[Tool] = &[
         check: &["cargo", "deny", "--version"],
         source: Source::Crate {
             name: "cargo-deny",
-            version: "0.20.2",
+            version: "0.22.3",
+        },
+    },
+    Tool {
+        name: "cargo-semver-checks",
+        check: &["cargo", "semver-checks", "--version"],
+        source: Source::Crate {
+            name: "cargo-semver-checks",
+            version: "0.52.0",
         },
     },
     Tool {

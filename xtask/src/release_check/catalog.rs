@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use crate::parts::Stage::{Background, Checks, Exclusive};
-use crate::parts::{Kind, PARTS, Part, Tier, WORKSPACE_TOOLS, ZOOID, part};
+use crate::parts::{
+    Kind, PARTS, PREVIOUS_COMMIT, PREVIOUS_VERSION, Part, Tier, WORKSPACE_TOOLS, ZOOID, part,
+};
 
 /// A part of `cargo xtask test` or a command, with the settings of one run.
 #[derive(Clone)]
@@ -24,10 +26,6 @@ pub(super) struct ReleasePart {
     pub(super) environment: Vec<(&'static str, Option<OsString>)>,
     pub(super) arguments: Vec<String>,
 }
-
-/// The only earlier release that the tests run, because an upgrade and a rollback span one release.
-const PREVIOUS_VERSION: &str = "0.1.4";
-const PREVIOUS_COMMIT: &str = "f416be3581699b3fec2f1024c6cb1604a3f450fd";
 
 /// The suites whose slow tests all use the previous release.
 const UPGRADE_SUITES: [&str; 4] = ["repair", "policy", "ensemble", "soak"];

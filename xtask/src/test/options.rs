@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use super::Run;
 use crate::changed;
-use crate::parts::{ADVISORIES, PARTS, Part, QUICK, Tier};
+use crate::parts::{ADVISORIES, PARTS, Part, QUICK, SEMVER, Tier};
 use crate::run::{Overrides, SuiteOptions};
 
 /// Options from the command line and the environment.
@@ -134,7 +134,7 @@ impl Selection<'_> {
 }
 
 fn all_parts() -> impl Iterator<Item = &'static Part> {
-    PARTS.iter().chain([&QUICK, &ADVISORIES])
+    PARTS.iter().chain([&QUICK, &ADVISORIES, &SEMVER])
 }
 
 #[cfg(test)]
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn the_two_tiers_omit_only_the_parts_that_run_by_name() {
         let mut omitted = names(&["--list"]);
-        assert_eq!(omitted.len(), PARTS.len() + 2);
+        assert_eq!(omitted.len(), PARTS.len() + 3);
         omitted.retain(|name| !names(&[]).contains(name) && !names(&["--rest"]).contains(name));
         assert_eq!(
             omitted,
@@ -169,7 +169,8 @@ mod tests {
                 "solr",
                 "clickhouse-replicas",
                 "quick",
-                "advisories"
+                "advisories",
+                "semver"
             ]
         );
         assert!(names(&["solr"]).contains(&"solr"));
