@@ -48,9 +48,9 @@ mod sections;
 mod syntax;
 
 pub use keys::lookup::{find, is_key, nearest};
-pub use keys::registry::{KeySpec, SettingScope, SupportLevel, ValueType};
 pub use keys::security_keys::is_unknown_security_key;
 pub use keys::table::{KEYS, Key, MANUAL_NAMES};
+pub use keys::{KeySpec, SettingScope, SupportLevel, ValueType};
 pub use load::configured_membership;
 pub use load::read_membership;
 pub use load::{

@@ -497,7 +497,7 @@ pub fn configured_membership(config: &Config) -> (Membership, MembershipChoice) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::registry::SupportLevel;
+    use crate::keys::SupportLevel;
     use crate::keys::table::KEYS;
 
     #[test]

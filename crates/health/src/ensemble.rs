@@ -1,14 +1,11 @@
-//! Answers questions about the roles, quorums and sizes of an ensemble from its members' reports.
-
-use std::collections::BTreeSet;
+//! Describes one member of an ensemble from its report.
 
 use serde::Serialize;
 use zooid_model::id::HexId;
-use zooid_proto::members::{Member, Membership, Role};
+use zooid_proto::members::Member;
 use zooid_proto::zxid::{counter, epoch};
 
 use crate::reports::report::{ProbeFailure, ServerReport};
-use crate::survey::Survey;
 
 /// The size metrics of an ensemble: a description and the name in `mntr`.
 pub const SIZES: [(&str, &str); 6] = [
@@ -110,131 +107,6 @@ pub(crate) fn member_name(id: Option<i64>, address: Option<&str>) -> String {
     }
 }
 
-impl Survey {
-    /// Returns the members whose client address is known, ordered by server ID and then by address.
-    pub fn members(&self) -> impl Iterator<Item = &MemberSample> {
-        self.members.iter().map(|one| &one.sample)
-    }
-
-    /// Returns the IDs of the members whose client address is unknown.
-    pub fn unknown(&self) -> &[i64] {
-        &self.unknown
-    }
-
-    /// Returns the addresses that do not map to one member each, with the server IDs that responded there.
-    pub fn shared(&self) -> &[(Vec<String>, Vec<i64>)] {
-        &self.shared
-    }
-
-    /// Returns the membership, or `None` for a standalone server or if no member provided it.
-    pub fn membership(&self) -> Option<&Membership> {
-        self.membership.as_ref()
-    }
-
-    /// Returns the members that have a report.
-    pub fn serving(&self) -> impl Iterator<Item = (&MemberSample, &ServerReport)> {
-        let members = self.members();
-        members.filter_map(|member| Some((member, member.report.as_ref().ok()?)))
-    }
-
-    /// Returns the leader, if exactly one member reports that role.
-    pub fn leader(&self) -> Option<(&MemberSample, &ServerReport)> {
-        let mut leaders = self.serving().filter(|(_, report)| report.is_leader());
-        leaders.next().filter(|_| leaders.next().is_none())
-    }
-
-    /// Whether the sample is of a single standalone server.
-    pub fn is_standalone(&self) -> bool {
-        self.members().count() == 1 && self.serving().any(|(_, one)| one.mode == "standalone")
-    }
-
-    /// Returns a member's entry in the membership.
-    pub fn config_of(&self, member: &MemberSample) -> Option<&Member> {
-        self.membership()?.members.get(&member.id?)
-    }
-
-    /// Whether a member has no vote.
-    pub fn is_observer(&self, member: &MemberSample) -> bool {
-        match self.config_of(member) {
-            Some(config) => config.role == Role::Observer,
-            None => (member.report.as_ref()).is_ok_and(|report| report.mode == "observer"),
-        }
-    }
-
-    /// Whether the voters form a quorum without `stopped`, provided that all the others are up.
-    pub fn has_quorum_without(&self, stopped: &[&MemberSample]) -> bool {
-        let (membership, ids) = self.voting_view();
-        let mut remaining: BTreeSet<i64> = membership.members.keys().copied().collect();
-        for (member, id) in self.members().zip(ids) {
-            let same = |one: &&MemberSample| one.address == member.address;
-            if let Some(id) = id.filter(|_| stopped.iter().any(same)) {
-                remaining.remove(&id);
-            }
-        }
-        zooid_zab::is_quorum(&membership, &remaining)
-    }
-
-    /// Returns the membership to compute quorums in, and the ID that each of `members` has there.
-    ///
-    /// If the membership is unknown, the observed members stand in for it with equal weights.
-    pub fn voting_view(&self) -> (Membership, Vec<Option<i64>>) {
-        if let Some(membership) = self.membership() {
-            let ids = self.members().map(|member| member.id);
-            return (membership.clone(), ids.collect());
-        }
-        let members = (1..).zip(self.members()).map(|(id, member)| {
-            let config = Member {
-                id,
-                addresses: Vec::new(),
-                role: match self.is_observer(member) {
-                    true => Role::Observer,
-                    false => Role::Participant,
-                },
-                client: None,
-                client_is_static: false,
-            };
-            (id, config)
-        });
-        let membership = Membership {
-            members: members.collect(),
-            ..Membership::default()
-        };
-        let ids = membership.members.keys().copied().map(Some).collect();
-        (membership, ids)
-    }
-
-    /// Returns the replication lag of a member. Without a report from the leader, the highest zxid stands in.
-    pub fn lag_of(&self, report: &ServerReport) -> Option<i64> {
-        let newest = || self.serving().map(|(_, one)| one.zxid).max();
-        let leader = self.leader().map(|(_, leader)| leader.zxid);
-        lag(report, leader.or_else(newest)?)
-    }
-
-    /// Returns one of the [`SIZES`] for the whole ensemble.
-    ///
-    /// Watches and local sessions belong to one member, so their total needs a value from every serving member.
-    pub fn size(&self, name: &str) -> Option<i64> {
-        let values = self.serving().map(|(_, report)| report.metric(name));
-        match name {
-            "watch_count" | "local_sessions" => values.reduce(|a, b| Some(a? + b?))?,
-            _ => values.flatten().max(),
-        }
-    }
-
-    /// Describes the known sizes in one line.
-    pub fn describe_size(&self) -> String {
-        let known = SIZES
-            .iter()
-            .filter_map(|(title, name)| Some(format!("{} {title}", self.size(name)?)));
-        let mut parts: Vec<String> = known.collect();
-        if parts.is_empty() {
-            let nodes = self.serving().map(|(_, report)| report.nodes).max();
-            parts.push(format!("{} nodes", nodes.unwrap_or(0)));
-        }
-        format!("Size: {}\n", parts.join(", "))
-    }
-}
-
 /// Returns the number of transactions that a member has not applied yet, or `None` across epochs.
 pub fn lag(report: &ServerReport, leader_zxid: i64) -> Option<i64> {
     // Followers reach a new epoch only with its first transaction.
@@ -263,6 +135,7 @@ pub fn colocated_client_port(known: &Member, known_port: u16, other: &Member) ->
 mod tests {
     use super::*;
     use crate::testing::{ensemble, set_metric};
+    use zooid_proto::members::Membership;
 
     #[test]
     fn quorums_respect_observers_and_weights() {

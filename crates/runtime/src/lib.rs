@@ -56,12 +56,37 @@ pub use settings::reload::messages::PolicyPlan;
 pub use startup::dry_run::dry_run;
 pub use startup::stateful_set::StatefulSet;
 pub use startup::used_invitation::record as record_used_invitation;
-pub use state::Server;
 pub use state::error::StartError;
 pub use storage::parallel_load::load_trees_in_parallel;
 pub use storage::reclaim::has_room;
 pub use zooid_kerberos::use_config as use_kerberos_config;
 pub use zooid_zab::is_quorum;
+
+use crate::ensemble::status::MemberStatus;
+use crate::net::filtered_socket::FilterFactory;
+use crate::net::handshakes::TlsHandshakeTracker;
+use crate::net::memory_budget::MemoryBudget;
+use crate::platform::clock::Clock;
+use crate::security::certificates::TlsContexts;
+use crate::security::open_streams::OpenStreams;
+use crate::session_history::SessionHistory;
+use crate::settings::reload::Reloader;
+use crate::settings::reload::summary::AccessSummary;
+use crate::state::MeasuredMemory;
+use crate::state::SnapshotTransferMetrics;
+use crate::state::backup_metrics::BackupMetrics;
+use crate::state::events::EventLog;
+use crate::state::subtree_sizes::SubtreeSizes;
+use crate::storage::disk::DiskStats;
+use crate::storage::snapshots::Snapshotter;
+use crate::tasks::inbox::CoreMessage;
+use parking_lot::{Mutex, RwLock};
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::mpsc::UnboundedSender;
+use zooid_config::Config;
+use zooid_node::{ClockReading, ServerState};
+use zooid_store::DataDirs;
 
 /// The version of Apache ZooKeeper whose behaviour this is, as commands show it.
 pub const COMPATIBLE_VERSION: &str =
@@ -69,3 +94,52 @@ pub const COMPATIBLE_VERSION: &str =
 
 /// The version of Zooid.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// A running server: what its components share. The folders of this crate implement it.
+pub struct Server {
+    /// Its configuration at startup. Read reloadable settings through [`Server::config()`].
+    pub(crate) startup_config: Arc<Config>,
+    /// The state that connections and the core share.
+    pub shared: Arc<ServerState>,
+    /// The clocks.
+    pub clock: Clock,
+    /// When it started.
+    pub started: ClockReading,
+    /// Where its files are.
+    pub dirs: DataDirs,
+    /// Certificates.
+    pub security: TlsContexts,
+    /// Client TLS handshakes.
+    pub handshakes: TlsHandshakeTracker,
+    /// The clients' memory budget.
+    pub memory_budget: MemoryBudget,
+    /// The filter for client connections.
+    pub filter: Option<FilterFactory>,
+    /// The address of the client port, if any.
+    pub client_address: RwLock<Option<SocketAddr>>,
+    /// The core's inbox.
+    pub(crate) core: UnboundedSender<CoreMessage>,
+    /// The log thread's metrics.
+    pub disk: Arc<DiskStats>,
+    /// The snapshot writer.
+    pub snapshots: Arc<Snapshotter>,
+    /// The backup's metrics, if this server takes part in backups.
+    pub backup: Option<Arc<BackupMetrics>>,
+    /// Snapshots that operators took and restored over HTTP.
+    pub transferred: SnapshotTransferMetrics,
+    /// `None` on a standalone server.
+    pub(crate) member: Option<Arc<MemberStatus>>,
+    /// `None` unless the server knows the sources of its configuration.
+    pub(crate) reloader: Mutex<Option<Reloader>>,
+    /// `None` until the reloader has examined the access rules.
+    pub(crate) access: RwLock<Option<Arc<AccessSummary>>>,
+    /// A reconfiguration can move or close the TLS-only client port.
+    pub(crate) tls_address: RwLock<Option<SocketAddr>>,
+    pub(crate) events: EventLog,
+    /// Set once its files are open.
+    pub(crate) session_history: OnceLock<SessionHistory>,
+    pub(crate) open_streams: OpenStreams,
+    pub(crate) subtree_sizes: SubtreeSizes,
+    /// `None` unless the server keeps within the measured memory of its process.
+    pub(crate) memory: Mutex<Option<MeasuredMemory>>,
+}

@@ -4,7 +4,6 @@
 mod accounting;
 
 use crate::index::split;
-use crate::tree::Tree;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound::{Included, Unbounded};
@@ -211,19 +210,6 @@ pub fn quota_subtree(path: &str) -> Option<&str> {
 fn split_quota_path(path: &str) -> Option<(&str, &str)> {
     let (dir, name) = split(path.strip_prefix(QUOTA)?)?;
     (dir.is_empty() || dir.starts_with('/')).then_some((dir, name))
-}
-
-impl Tree {
-    /// The paths that have a quota, in order.
-    pub fn quota_paths(&self) -> impl Iterator<Item = &str> {
-        self.quotas.paths()
-    }
-
-    /// Grows whenever [`quota_paths`] may have changed.
-    #[inline]
-    pub fn quota_version(&self) -> u64 {
-        self.quotas.version
-    }
 }
 
 #[cfg(test)]

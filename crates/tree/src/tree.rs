@@ -941,3 +941,16 @@ fn utf16_len(text: &str) -> usize {
     let starts = text.bytes().filter(|b| b & 0xC0 != 0x80).count();
     starts + text.bytes().filter(|&b| b >= 0xF0).count()
 }
+
+impl Tree {
+    /// The paths that have a quota, in order.
+    pub fn quota_paths(&self) -> impl Iterator<Item = &str> {
+        self.quotas.paths()
+    }
+
+    /// Grows whenever [`Tree::quota_paths`] may have changed.
+    #[inline]
+    pub fn quota_version(&self) -> u64 {
+        self.quotas.version
+    }
+}

@@ -5,10 +5,10 @@
 //! `default: …` if the default is computed, and with `unset: …` if Zooid's default is not that column's.
 //! `Only in Zooid` in a description marks a key that a migration may add.
 
-pub(crate) use crate::keys::registry::KeySpec;
-use crate::keys::registry::SettingScope::*;
-use crate::keys::registry::SupportLevel::*;
-use crate::keys::registry::ValueType::*;
+pub(crate) use crate::keys::KeySpec;
+use crate::keys::SettingScope::*;
+use crate::keys::SupportLevel::*;
+use crate::keys::ValueType::*;
 
 const THREADS: &str = "the runtime sizes its own threads";
 const PIPELINE: &str = "Zooid has no such stage in its pipeline";

@@ -2,8 +2,8 @@
 //!
 //! Such a value is *misspelt*, as `ture` is for a boolean. The term also covers any other value that its key's type rejects.
 
+use crate::keys::ValueType;
 use crate::keys::lookup;
-use crate::keys::registry::ValueType;
 use crate::keys::table::Key;
 use crate::parsing::values::Values;
 use crate::problem::ValueOrigin;

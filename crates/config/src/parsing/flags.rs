@@ -1,8 +1,8 @@
 //! Collects `-D` options from the command line and from JVM option variables.
 
 use crate::keys::lookup;
-use crate::keys::registry::{SettingScope, SupportLevel};
 use crate::keys::table::Key;
+use crate::keys::{SettingScope, SupportLevel};
 use crate::os;
 use crate::parsing::values::PropertyValue;
 use crate::parsing::values::Values;

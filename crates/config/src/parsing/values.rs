@@ -4,11 +4,10 @@ use crate::keys::lookup;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::keys::registry::{
-    ParseFailurePolicy, ParsedValue, SettingScope, SupportLevel, ValueType,
-};
+use crate::keys::registry::{ParseFailurePolicy, ParsedValue};
 use crate::keys::security_keys::{REQUIREMENTS, describe_unknown, means_off, requirement_named};
 use crate::keys::table::{KEYS, Key, KeySpec};
+use crate::keys::{SettingScope, SupportLevel, ValueType};
 use crate::parsing::jvm::SystemProperties;
 use crate::problem::{Problem, PropertySource, ValueOrigin, Warning, WarningSeverity};
 use crate::syntax::input::{as_utf8, encoding_problem, hint, is_plausible_host, strip_bom};

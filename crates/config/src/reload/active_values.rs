@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::keys::SupportLevel;
 use crate::keys::lookup;
-use crate::keys::registry::SupportLevel;
 use crate::keys::secrets;
 use crate::keys::table::Key;
 use crate::load::{ConfigSources, LoadedConfig, Overrides, gather_stored, gather_with};
@@ -232,12 +232,10 @@ pub fn check_reloadable(key: &str) -> Result<(), String> {
     let spec = if is_plain { lookup::find(key) } else { None };
     match spec {
         Some(spec) if is_reloadable(spec.key) => Ok(()),
-        Some(spec) if spec.form == crate::keys::registry::SettingScope::CommandLine => {
-            Err(format!(
-                "{key} cannot change at run time, and zoo.cfg cannot set it: on each member, add -D{key}=VALUE to \
+        Some(spec) if spec.form == crate::keys::SettingScope::CommandLine => Err(format!(
+            "{key} cannot change at run time, and zoo.cfg cannot set it: on each member, add -D{key}=VALUE to \
              SERVER_JVMFLAGS in the java.env beside zoo.cfg, and restart them one at a time"
-            ))
-        }
+        )),
         Some(_) => Err(format!(
             "{key} cannot change at run time: set it in each member's zoo.cfg, and restart them one at a time"
         )),

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use crate::keys::lookup;
-use crate::keys::registry::{SettingScope, SupportLevel, ValueType};
 use crate::keys::table::{Key, KeySpec};
+use crate::keys::{SettingScope, SupportLevel, ValueType};
 use crate::load::{self, ConfigSources};
 use crate::parsing::flags;
 use crate::parsing::values::{PropertyValue, Value, Values, display_value};

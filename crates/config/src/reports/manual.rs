@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::keys::registry::{SettingScope, SupportLevel, ValueType};
 use crate::keys::table::{KEYS, Key, KeySpec, MANUAL_NAMES};
+use crate::keys::{SettingScope, SupportLevel, ValueType};
 use crate::overrides::reloadable::is_reloadable;
 
 /// The settings that the page names first.

@@ -16,9 +16,10 @@ use zooid_proto::address;
 use zooid_proto::members::{Member, Membership};
 use zooid_zab::Role;
 
+use crate::Server;
 use crate::admin::peer_queries::{CandidateAddress, candidate_addresses};
 use crate::admin::{data_metrics, health_metrics, member, mntr, self_report};
-use crate::state::{MemberState, Server};
+use crate::ensemble::status::MemberState;
 
 /// The limit for all queries to one member.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);

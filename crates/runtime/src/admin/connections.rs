@@ -1,9 +1,9 @@
 //! Describes connections and sessions for `cons`, `stat` and `dump`.
 
+use crate::Server;
 use crate::admin::context::CommandContext;
 use crate::admin::listing::path_filter;
 use crate::admin::value::{Fields, Value, fields};
-use crate::state::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};

@@ -1,6 +1,6 @@
 //! Defines the input of an admin command.
 
-use crate::state::Server;
+use crate::Server;
 use zooid_node::{ClockReading, ConnId};
 
 /// One invocation of a command.

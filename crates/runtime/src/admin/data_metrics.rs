@@ -1,8 +1,8 @@
 //! Describes a server's data, as a report and as metrics: its state, its repairs and its preserved copies.
 
+use crate::Server;
 use crate::admin::metric_family::{Labels, Sample};
 use crate::admin::metrics::MetricsSnapshot;
-use crate::state::Server;
 use std::collections::BTreeMap;
 use zooid_model::api::integrity::{MemberData, MemberDataState, PreservedData};
 use zooid_model::id::HexId;

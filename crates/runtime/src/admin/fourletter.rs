@@ -1,11 +1,11 @@
 //! Checks four-letter words against the whitelist and runs them.
 
+use crate::Server;
 use crate::admin::commands::{self, ServingRequirement};
 use crate::admin::context::CommandContext;
 use crate::admin::responses;
 use crate::admin::text::NOT_SERVING;
 use crate::admin::{keeper, listing, self_report};
-use crate::state::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::runtime::{Handle, RuntimeFlavor};

@@ -2,11 +2,11 @@
 //!
 //! `srvr` needs no authentication, so nothing here may reveal paths, data or clients.
 
+use crate::Server;
 use crate::admin::metrics::{METRICS, MetricSource, MetricsSnapshot};
 use crate::admin::value::Fields;
 use crate::admin::{text, zooid_metrics};
 use crate::platform::is_volatile;
-use crate::state::Server;
 use zooid_health::Metrics;
 use zooid_http::prometheus::write_labels;
 

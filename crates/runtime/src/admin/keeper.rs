@@ -1,7 +1,8 @@
 //! Answers ClickHouse Keeper's four-letter words. Keeper's log indexes are zxids here, and its
 //! terms are epochs.
 
-use crate::state::{LeadershipRequest, Server};
+use crate::Server;
+use crate::ensemble::leadership_request::LeadershipRequest;
 use std::fmt::Write as _;
 use zooid_node::capacity::Level;
 use zooid_proto::keeper::{CURRENT_API_VERSION, Feature};

@@ -1,8 +1,8 @@
 //! Limits the size and the paths of the answers that list every watch or ephemeral node.
 
+use crate::Server;
 use crate::admin::context::CommandContext;
 use crate::security::visibility::ReadPermissions;
-use crate::state::Server;
 
 /// Whether the command with this four-letter word is such a listing.
 pub fn lists_paths(word: &str) -> bool {

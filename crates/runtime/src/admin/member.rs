@@ -1,6 +1,7 @@
 //! Describes a server's role and membership in Java's terms.
 
-use crate::state::{MemberState, Server};
+use crate::Server;
+use crate::ensemble::status::MemberState;
 use zooid_config::Membership;
 use zooid_health::member_mode;
 use zooid_zab::Role;

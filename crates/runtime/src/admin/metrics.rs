@@ -3,12 +3,13 @@
 //! The names are Java's. Each metric is either measured, or describes a component that Zooid does
 //! not have and is therefore 0.
 
+use crate::Server;
 use crate::admin::java;
 pub use crate::admin::mntr::dump;
 use crate::admin::subtree_usage::UsageReport;
 use crate::admin::value::{Fields, Value};
+use crate::ensemble::status::MemberState;
 use crate::security::visibility::ReadPermissions;
-use crate::state::{MemberState, Server};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -1,10 +1,10 @@
 //! Builds the `mntr` response.
 
+use crate::Server;
 use crate::admin::context::CommandContext;
 use crate::admin::metrics::{MetricsSnapshot, add_all};
 use crate::admin::prometheus;
 use crate::admin::value::Fields;
-use crate::state::Server;
 use zooid_config::MetricsProvider;
 
 /// The `mntr` argument that adds the Zooid-specific metrics.

@@ -1,7 +1,7 @@
 //! Sends four-letter words to the client ports of other members, which may run Apache ZooKeeper.
 
+use crate::Server;
 use crate::net::filtered_socket::FilteredSocket;
-use crate::state::Server;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

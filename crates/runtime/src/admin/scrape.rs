@@ -1,11 +1,11 @@
 //! Serves `/metrics` on the HTTP port and on the Prometheus provider's port.
 
+use crate::Server;
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::prometheus::{CONTENT_TYPE, MetricNamingVersion, page};
 use crate::admin::query::query;
 use crate::net::listen::BoundPort;
 use crate::resources::descriptors;
-use crate::state::Server;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,11 +14,12 @@ use zooid_proto::path::CONFIG;
 use zooid_proto::records::{Acl, perms};
 use zooid_store::OsFileSystem;
 
+use crate::Server;
 use crate::admin::context::CommandContext;
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::{data_metrics, health_metrics, member, prometheus, responses, sequences, text};
 use crate::security::visibility::ReadPermissions;
-use crate::state::{Server, events};
+use crate::state::events;
 use zooid_node::has_secret_password;
 
 /// Returns what another member would collect from this one.

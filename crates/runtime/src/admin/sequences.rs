@@ -1,7 +1,7 @@
 //! Reports the parents that are running out of sequence numbers to callers that have not authenticated.
 
+use crate::Server;
 use crate::security::visibility::ReadPermissions;
-use crate::state::Server;
 use std::collections::BTreeMap;
 
 /// The numbers left, by path. Paths are cut like the busiest ones, and to the root where those are hidden. Of paths

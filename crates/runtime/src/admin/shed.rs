@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use zooid_node::{CloseCause, ConnHandle};
 
-use crate::state::Server;
+use crate::Server;
 
 /// Closes `percentage` percent of the client connections, chosen at random, and returns their number.
 pub fn shed_connections(server: &Server, percentage: u8) -> usize {

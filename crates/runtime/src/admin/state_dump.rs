@@ -1,7 +1,7 @@
 //! Logs the server's state on `SIGQUIT`, the signal that makes a JVM print a thread dump.
 
+use crate::Server;
 use crate::admin::member;
-use crate::state::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::signal::unix::{SignalKind, signal};

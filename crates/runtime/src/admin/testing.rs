@@ -2,11 +2,11 @@
 
 mod metrics;
 
+use crate::Server;
 use crate::admin::commands::{COMMANDS, find};
 use crate::admin::context::CommandContext;
 use crate::admin::fourletter::answer;
 use crate::admin::value::Value;
-use crate::state::Server;
 use crate::state::testing::{server, server_in, server_with};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

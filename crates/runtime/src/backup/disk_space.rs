@@ -3,7 +3,7 @@
 //! - `place` is the value of `backup.location`: a directory, a `file://` URL, or the URL of a bucket.
 //! - A disk is *low* if the server's capacity level for it is not `Level::Normal`.
 
-use crate::state::Server;
+use crate::Server;
 use crate::storage::{reclaim, space};
 use std::path::{Path, PathBuf};
 use zooid_backup::BackupError;

@@ -6,7 +6,7 @@ use super::log_retention::LogRetentionHold;
 use super::segment_reader::{self, SegmentReadResult};
 use super::snapshots::SnapshotUpload;
 use super::{disk_space, member};
-use crate::state::Server;
+use crate::Server;
 use crate::state::backup_metrics::BackupMetrics;
 
 use std::sync::Arc;

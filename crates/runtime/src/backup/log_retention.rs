@@ -4,7 +4,7 @@
 //! - The *limit* is the most unarchived log that the hold protects: `backup.maxLogInMb` or a default, capped by the free space.
 //! - The commit `feed` stores the hold, and the purge reads it there.
 
-use crate::state::Server;
+use crate::Server;
 use crate::state::backup_metrics::BackupMetrics;
 use crate::storage::{purge, reclaim, space};
 use parking_lot::Mutex;

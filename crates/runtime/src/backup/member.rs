@@ -4,8 +4,8 @@
 //! - The server stores the epoch history in its *provenance*, which also says whether it is *recovering*: waiting to
 //!   replace damaged or wrong data with a leader's.
 
+use crate::Server;
 use crate::admin::cluster;
-use crate::state::Server;
 use zooid_backup::continuous::BackupMember;
 use zooid_backup::{BackupError, last_logged_before, restored_from};
 use zooid_config::{BackupWriterChoice, Role};

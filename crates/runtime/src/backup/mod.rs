@@ -21,7 +21,7 @@ mod snapshots;
 
 pub use crate::state::backup_metrics::{BackupMetrics, BackupMetricsSnapshot};
 
-use crate::state::Server;
+use crate::Server;
 use host::{ServerHost, Transfers};
 use log_retention::LogRetentionHold;
 use std::io;

@@ -3,7 +3,7 @@
 //!
 //! - The local log has a gap where it was purged, or where the leader sent a snapshot instead.
 
-use crate::state::Server;
+use crate::Server;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! - One snapshot can take many rounds. A request asks for a snapshot with a zxid of at least `from`. Its `upto` is the end
 //!   of the archived log.
 
-use crate::state::Server;
+use crate::Server;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::runtime::Handle;

@@ -4,6 +4,7 @@
 mod keeper_stream;
 mod port_moves;
 
+use crate::Server;
 use crate::clients::keeper_stream::StreamFormat;
 use crate::net::connection_limits::{Admission, ConnectionLimiter, PortSecurity};
 use crate::net::filtered_socket::{FilteredSocket, MAX_IDLE_BUFFER_BYTES};
@@ -12,7 +13,6 @@ use crate::net::listen::{BoundPort, Listener, listen};
 use crate::net::memory_budget::{ConnectionBudget, MemoryBudget, TransferProgress};
 use crate::net::tls_accept::AcceptedConnection;
 use crate::security::{admin_token, logins};
-use crate::state::Server;
 use crate::tasks::priority;
 use crate::tasks::shared_task::{self, SharedTask};
 use crate::{admin, control, platform};

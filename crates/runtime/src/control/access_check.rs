@@ -2,7 +2,7 @@
 
 use super::operation::{Caller, Operation};
 use super::policy_view::{AclEntry, DenialView};
-use crate::state::Server;
+use crate::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zooid_node::{AccessExplanation, AclSource, assumed_identities, explain_access};

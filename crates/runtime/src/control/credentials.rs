@@ -1,7 +1,7 @@
 //! Lists the administrator credentials that a member knows.
 
 use super::operation::{Caller, Operation};
-use crate::state::Server;
+use crate::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ use zooid_backup::EncryptionKeys;
 use zooid_config::{Config, OVERRIDES_FILE, is_key};
 
 use super::operation::{Caller, Operation};
-use crate::state::Server;
+use crate::Server;
 
 /// The scripts beside `zoo.cfg` that can set system properties.
 pub const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];

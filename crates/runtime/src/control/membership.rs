@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use zooid_config::{Member, highest_stored_id, stored_membership_path};
 
 use super::operation::{Caller, Operation};
+use crate::Server;
 use crate::admin::member::members;
 use crate::ensemble::invitations::{Invitation, InvitationId};
 use crate::ensemble::status::MemberStatus;
-use crate::state::Server;
 
 /// The longest lifetime of an invitation.
 pub const MAX_INVITATION_TTL: Duration = Duration::from_secs(24 * 3600);

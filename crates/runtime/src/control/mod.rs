@@ -18,8 +18,8 @@ pub mod sessions;
 
 pub use operation::{Caller, Operation};
 
+use crate::Server;
 use crate::net::filtered_socket::FilteredSocket;
-use crate::state::Server;
 use bytes::BytesMut;
 use serde::Serialize;
 use std::io;

@@ -1,7 +1,7 @@
 //! Finds the subtrees that any client can change.
 
 use super::operation::{Caller, Operation};
-use crate::state::Server;
+use crate::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zooid_model::terminal::escape;

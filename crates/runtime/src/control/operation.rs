@@ -1,6 +1,6 @@
 //! Defines a control operation and its caller.
 
-use crate::state::Server;
+use crate::Server;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;

@@ -8,10 +8,10 @@
 
 use super::operation::{Caller, Operation};
 use super::reload::describe;
+use crate::Server;
 use crate::settings::reload::commit::{CommitResult, PolicyChange};
 use crate::settings::reload::messages::PolicyPlan;
 use crate::settings::reload::{Edits, Reloader, refresh, run_step};
-use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,8 +7,8 @@
 use super::operation::{Caller, Operation};
 use super::policy::{MAX_ATTEMPTS, TOO_MANY_CONFLICTS, explain_invalid};
 use super::policy_view::AclEntry;
+use crate::Server;
 use crate::settings::reload::commit::{CommitResult, PolicyChange};
-use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

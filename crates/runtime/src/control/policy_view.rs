@@ -1,8 +1,8 @@
 //! Describes a member's subtree ACLs and old passwords, with what its own clients do with them.
 
 use super::operation::{Caller, Operation};
+use crate::Server;
 use crate::settings::reload::refresh;
-use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,9 +4,9 @@
 //! `run_step` leaves the summary up to date.
 
 use super::operation::{Caller, Operation};
+use crate::Server;
 use crate::settings::adoption::adopt;
 use crate::settings::reload::{Edits, Plan, run_step};
-use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -6,8 +6,8 @@ use tokio::task::spawn_blocking;
 use zooid_health::{FullReport, ReportRequest};
 
 use super::operation::{Caller, Operation};
+use crate::Server;
 use crate::admin::self_report;
-use crate::state::Server;
 
 impl Operation for ReportRequest {
     const NAME: &'static str = ReportRequest::OPERATION;

@@ -2,7 +2,7 @@
 
 use super::operation::{Caller, Operation};
 use super::policy_update::PolicyUpdate;
-use crate::state::Server;
+use crate::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,8 +1,8 @@
 //! Reads a member's session history.
 
 use super::operation::{Caller, Operation};
+use crate::Server;
 use crate::session_history::{read_ended, read_sessions};
-use crate::state::Server;
 use std::sync::Arc;
 use zooid_health::{EndedSessions, MemberRecords, ReadSessions};
 use zooid_model::id::HexId;

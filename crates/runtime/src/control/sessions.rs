@@ -1,9 +1,9 @@
 //! Lists, closes and disconnects the sessions of clients.
 
 use super::operation::{Caller, Operation};
+use crate::Server;
 use crate::admin::shed::disconnect;
 use crate::session_history::record_close;
-use crate::state::Server;
 use crate::tasks::local_client;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

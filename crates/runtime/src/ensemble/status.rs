@@ -3,14 +3,16 @@
 use super::barrier::BarrierRequest;
 use super::peer_auth::PeerHosts;
 use crate::ensemble::leadership_request::LeadershipRequest;
-use crate::state::MemberState;
+use crate::ensemble::roles::RoleHistory;
 use crate::tasks::inbox::DialError;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
 use zooid_health::Wait;
 use zooid_proto::members::Membership;
+use zooid_zab::ConnId;
 use zooid_zab::{DataStatus, Port, QuorumView, Sid};
 
 /// The status of a member. The engine updates `data`, `membership` and `view` no later than `state`, so a reader
@@ -107,5 +109,70 @@ impl MemberStatus {
         for voter in recovered.filter(|id| new.following.contains(id)) {
             tracing::info!(voter, "a stalled voter acknowledges proposals again");
         }
+    }
+}
+
+/// A member of an ensemble, as operators see it.
+#[derive(Debug, Clone)]
+pub struct MemberState {
+    /// The consensus status.
+    pub status: zooid_zab::Status,
+    /// When this member began serving as leader, in monotonic milliseconds.
+    pub leading_since_ms: Option<i64>,
+    /// The number of elections that it has entered.
+    pub elections: u64,
+    /// Its role history.
+    pub roles: RoleHistory,
+    /// Connections to its observers.
+    pub observers: Vec<ObserverConnection>,
+    /// The observers' counters at the last reset.
+    pub counted_before: BTreeMap<ConnId, PacketCounts>,
+}
+
+/// The connection to an observer.
+#[derive(Debug, Clone, Copy)]
+pub struct ObserverConnection {
+    /// The connection.
+    pub conn: ConnId,
+    /// The observer's server ID.
+    pub sid: i64,
+    /// Whether it is up to date.
+    pub synced: bool,
+    /// Its address.
+    pub peer: Option<SocketAddr>,
+    /// When it connected, in Unix milliseconds.
+    pub since_ms: i64,
+    /// Proposals that it has not acknowledged.
+    pub lag: u64,
+    /// Bytes queued for it.
+    pub queued_bytes: usize,
+    /// The last zxid sent to it.
+    pub last_zxid: i64,
+    /// Packets.
+    pub counts: PacketCounts,
+}
+
+/// Packets from and to a member.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PacketCounts {
+    /// Packets received.
+    pub received: u64,
+    /// Packets sent.
+    pub sent: u64,
+    /// Client requests among the packets received.
+    pub requests: u64,
+}
+
+impl ObserverConnection {
+    /// Returns the counters relative to `before`, their values at the last reset.
+    pub fn since(mut self, before: PacketCounts) -> ObserverConnection {
+        let counts = &mut self.counts;
+        counts.received = counts.received.saturating_sub(before.received);
+        counts.sent = counts.sent.saturating_sub(before.sent);
+        counts.requests = counts.requests.saturating_sub(before.requests);
+        if counts.sent == 0 {
+            self.last_zxid = -1;
+        }
+        self
     }
 }

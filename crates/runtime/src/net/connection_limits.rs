@@ -1,9 +1,9 @@
 //! Enforces the limits on client connections.
 
+use crate::Server;
 use crate::net::filtered_socket::FilteredSocket;
 pub use crate::net::rejection_log::RejectionLogLimiter;
 use crate::resources::descriptors::{self, RESERVED_CONNECTIONS};
-use crate::state::Server;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,10 +1,10 @@
 //! Detects whether a new client connection uses TLS and performs its handshake.
 
+use crate::Server;
 use crate::net::connection_limits::PortSecurity;
 use crate::net::filtered_socket::{ConnectionDirection, FilteredSocket};
 use crate::net::foreign_protocols;
 pub use crate::net::handshakes::TlsHandshakeTracker;
-use crate::state::Server;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -8,9 +8,10 @@
 //! Watches may use the memory that the tree leaves, and the largest watchers are disconnected when it grows. If they
 //! counted toward `maxTreeBytes`, one leaking client could stop all writes.
 
+use crate::Server;
 use crate::platform;
 use crate::resources::memory_limit::MEMORY_RELEASE;
-use crate::state::{MeasuredMemory, Server};
+use crate::state::MeasuredMemory;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};

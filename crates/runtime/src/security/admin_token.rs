@@ -4,8 +4,8 @@
 //! backup therefore grants nothing elsewhere, or after a restart. A change of the file, such as
 //! of its mode, also ends the token.
 
+use crate::Server;
 use crate::security::file_modes::is_in_private_directory;
-use crate::state::Server;
 use parking_lot::Mutex;
 use rustix::process::{getegid, getgroups};
 use std::fs::{self, Metadata, OpenOptions};

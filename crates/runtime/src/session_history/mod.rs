@@ -6,7 +6,7 @@ mod availability;
 mod files;
 mod recorder;
 
-use crate::state::Server;
+use crate::Server;
 use availability::{Availability, SAMPLE_INTERVAL_MS};
 use recorder::Recorder;
 use std::sync::{Arc, Weak};

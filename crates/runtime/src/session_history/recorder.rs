@@ -1,7 +1,7 @@
 //! Converts the node's session events into records, and writes them. Its methods block.
 
 use super::files::{HistoryFiles, MAX_FILE_BYTES};
-use crate::state::Server;
+use crate::Server;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;

@@ -9,10 +9,10 @@
 //! - A member's summary has its local changes and idle edits. Its *report* is the part that others see, with only
 //!   fingerprints.
 
+use crate::Server;
 use crate::admin::cluster;
 use crate::settings::reload::commit::{CommitResult, PolicyChange};
 use crate::settings::reload::summary::{AccessSummary, USERS};
-use crate::state::Server;
 use std::collections::BTreeMap;
 use zooid_config::{ChangeSet, Policy, is_access_setting};
 use zooid_health::AccessReport;

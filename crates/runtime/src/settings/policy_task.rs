@@ -3,6 +3,7 @@
 //! - A server *is running* while it processes transactions: it is standalone, or has a leader.
 //! - A server *cannot reload* if the program that embeds it has not passed the sources of its configuration.
 
+use crate::Server;
 use crate::admin::cluster;
 use crate::security::certificates::leave_no_core_dumps;
 use crate::security::file_modes::restrict_data;
@@ -11,7 +12,6 @@ use crate::settings::reload::Reloader;
 use crate::settings::reload::summary::AccessSummary;
 use crate::settings::reload::{refresh, refresh_blocking};
 use crate::settings::session_passwords;
-use crate::state::Server;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

@@ -4,9 +4,9 @@
 //! - A *secret session* began with a password that derives from the policy's secret.
 //! - New sessions on a secured ensemble wait for the commit that makes their passwords secret, unless that is *waived*.
 
+use crate::Server;
 use crate::admin::cluster;
 use crate::settings::reload::commit::{CommitResult, PolicyChange};
-use crate::state::Server;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

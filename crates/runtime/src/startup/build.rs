@@ -1,5 +1,6 @@
 //! The second step of startup: creates the server's components and spawns their tasks and threads.
 
+use crate::Server;
 use crate::core::StandaloneEngine;
 use crate::ensemble::listeners::{BoundPorts, MemberListeners};
 use crate::ensemble::peer_auth::PeerAuthenticator;
@@ -12,8 +13,8 @@ use crate::net::memory_budget::MemoryBudget;
 use crate::security::logins;
 use crate::settings::storage_options::{config_files, snapshot_format};
 use crate::startup::open::{OpenedStorage, StartupContext};
+use crate::state::SnapshotTransferMetrics;
 use crate::state::error::StartError;
-use crate::state::{Server, SnapshotTransferMetrics};
 use crate::storage::disk::{self, ConfigWriterFn, DiskStats, DiskThread};
 use crate::storage::reclaim::{SpaceReclaimer, evict_preserved};
 use crate::storage::snapshots::Snapshotter;

@@ -1,7 +1,7 @@
 //! Restricts a new tree to its configured owners on first start. Until then, every client has full
 //! access.
 
-use crate::state::Server;
+use crate::Server;
 use crate::tasks::local_client::submit_request;
 use std::sync::Arc;
 use std::time::Duration;

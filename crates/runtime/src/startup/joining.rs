@@ -4,11 +4,11 @@
 //!
 //! `member add` itself changes no membership, so a host that never starts costs no failure tolerance.
 
+use crate::Server;
 use crate::admin::cluster;
 use crate::admin::member::in_force;
 use crate::startup::admission::{ADMISSION_FILE, Admission, remove_member};
 use crate::startup::stateful_set::StatefulSet;
-use crate::state::Server;
 use crate::tasks::local_client::submit_request;
 use std::io::ErrorKind;
 use std::path::Path;

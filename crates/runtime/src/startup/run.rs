@@ -1,6 +1,7 @@
 //! Runs a server's lifecycle: bind the ports, [`open`] the data, [`build`] the components and
 //! serve.
 
+use crate::Server;
 use crate::admin;
 use crate::backup;
 use crate::clients::spawn_accept;
@@ -22,7 +23,6 @@ use crate::startup::claim;
 use crate::startup::initial_acls;
 use crate::startup::joining;
 use crate::startup::open::{StartupContext, open};
-use crate::state::Server;
 use crate::state::error::StartError;
 use crate::storage::purge;
 use crate::storage::space;

@@ -3,10 +3,10 @@
 //! The membership does not change, and only the leader sees who is in sync. The member therefore reports to each holder
 //! of the invitation itself.
 
+use crate::Server;
 use crate::control::membership::MAX_INVITATION_TTL;
 use crate::ensemble::invitations::{InvitationId, report_used};
 use crate::startup::joining::is_in_sync;
-use crate::state::Server;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Weak;

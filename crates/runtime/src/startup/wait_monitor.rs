@@ -1,11 +1,11 @@
 //! Finds out why this member does not serve, publishes that for its reports, and logs it.
 
 use super::open::reset_marker;
+use crate::Server;
 use crate::admin::member::own_membership;
 use crate::admin::self_report::is_uninitialised;
 use crate::ensemble::loopback::isolating_loopback;
 use crate::ensemble::status::{DialResult, MemberStatus};
-use crate::state::Server;
 use crate::storage::nested_database;
 use crate::tasks::inbox::DialError;
 use std::collections::BTreeSet;

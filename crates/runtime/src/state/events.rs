@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use zooid_model::api::members::ServerEvent;
 use zooid_proto::members::{Membership, Role};
 
+use crate::Server;
 use crate::settings::reload::summary::USERS;
-use crate::state::Server;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -1,6 +1,4 @@
-//! Holds what all components of a running server share: the [`Server`] and its fatal errors.
-//!
-//! It has a field for each component, so it may name the types of every folder, and every folder may use it.
+//! Implements the [`Server`]'s own methods, and holds its fatal errors and the state that belongs to no other folder.
 
 pub(crate) mod backup_metrics;
 pub mod error;
@@ -9,88 +7,22 @@ pub(crate) mod subtree_sizes;
 #[doc(hidden)]
 pub mod testing;
 
-pub use crate::ensemble::leadership_request::LeadershipRequest;
-use crate::ensemble::roles::RoleHistory;
+use crate::Server;
+use crate::ensemble::leadership_request::LeadershipRequest;
+use crate::ensemble::status::MemberState;
 use crate::ensemble::status::MemberStatus;
-use crate::net::filtered_socket::FilterFactory;
-use crate::net::handshakes::TlsHandshakeTracker;
-use crate::net::memory_budget::MemoryBudget;
-use crate::platform::clock::Clock;
-use crate::security::certificates::TlsContexts;
 use crate::security::open_streams::OpenStream;
-use crate::security::open_streams::OpenStreams;
 use crate::security::open_streams::StreamRegistration;
-use crate::session_history::SessionHistory;
-use crate::settings::reload::Reloader;
-use crate::settings::reload::summary::AccessSummary;
-use crate::state::backup_metrics::BackupMetrics;
-use crate::state::events::EventLog;
-use crate::state::subtree_sizes::SubtreeSizes;
-use crate::storage::disk::DiskStats;
-use crate::storage::snapshots::Snapshotter;
 use crate::tasks::inbox::CoreMessage;
 use crate::tasks::inbox::RestoreRequest;
-use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-use tokio::sync::mpsc::UnboundedSender;
 use zooid_config::Config;
 use zooid_health::Leadership;
-use zooid_node::{ClockReading, ServerState, Submission};
+use zooid_node::Submission;
 use zooid_proto::records::Id;
-use zooid_store::DataDirs;
-use zooid_zab::{ConnId, DataStatus};
-
-/// A running server.
-pub struct Server {
-    /// Its configuration at startup. Read reloadable settings through [`Server::config()`].
-    pub(crate) startup_config: Arc<Config>,
-    /// The state that connections and the core share.
-    pub shared: Arc<ServerState>,
-    /// The clocks.
-    pub clock: Clock,
-    /// When it started.
-    pub started: ClockReading,
-    /// Where its files are.
-    pub dirs: DataDirs,
-    /// Certificates.
-    pub security: TlsContexts,
-    /// Client TLS handshakes.
-    pub handshakes: TlsHandshakeTracker,
-    /// The clients' memory budget.
-    pub memory_budget: MemoryBudget,
-    /// The filter for client connections.
-    pub filter: Option<FilterFactory>,
-    /// The address of the client port, if any.
-    pub client_address: RwLock<Option<SocketAddr>>,
-    /// The core's inbox.
-    pub(crate) core: UnboundedSender<CoreMessage>,
-    /// The log thread's metrics.
-    pub disk: Arc<DiskStats>,
-    /// The snapshot writer.
-    pub snapshots: Arc<Snapshotter>,
-    /// The backup's metrics, if this server takes part in backups.
-    pub backup: Option<Arc<BackupMetrics>>,
-    /// Snapshots that operators took and restored over HTTP.
-    pub transferred: SnapshotTransferMetrics,
-    /// `None` on a standalone server.
-    pub(crate) member: Option<Arc<MemberStatus>>,
-    /// `None` unless the server knows the sources of its configuration.
-    pub(crate) reloader: Mutex<Option<Reloader>>,
-    /// `None` until the reloader has examined the access rules.
-    pub(crate) access: RwLock<Option<Arc<AccessSummary>>>,
-    /// A reconfiguration can move or close the TLS-only client port.
-    pub(crate) tls_address: RwLock<Option<SocketAddr>>,
-    pub(crate) events: EventLog,
-    /// Set once its files are open.
-    pub(crate) session_history: OnceLock<SessionHistory>,
-    pub(crate) open_streams: OpenStreams,
-    pub(crate) subtree_sizes: SubtreeSizes,
-    /// `None` unless the server keeps within the measured memory of its process.
-    pub(crate) memory: Mutex<Option<MeasuredMemory>>,
-}
+use zooid_zab::DataStatus;
 
 /// The last measurement of the process's memory.
 #[derive(Debug, Clone, Copy)]
@@ -131,71 +63,6 @@ impl SnapshotTransferMetrics {
             counter.store(0, Ordering::Relaxed);
         }
         self.restore_ms.reset();
-    }
-}
-
-/// A member of an ensemble, as operators see it.
-#[derive(Debug, Clone)]
-pub struct MemberState {
-    /// The consensus status.
-    pub status: zooid_zab::Status,
-    /// When this member began serving as leader, in monotonic milliseconds.
-    pub leading_since_ms: Option<i64>,
-    /// The number of elections that it has entered.
-    pub elections: u64,
-    /// Its role history.
-    pub roles: RoleHistory,
-    /// Connections to its observers.
-    pub observers: Vec<ObserverConnection>,
-    /// The observers' counters at the last reset.
-    pub counted_before: BTreeMap<ConnId, PacketCounts>,
-}
-
-/// The connection to an observer.
-#[derive(Debug, Clone, Copy)]
-pub struct ObserverConnection {
-    /// The connection.
-    pub conn: ConnId,
-    /// The observer's server ID.
-    pub sid: i64,
-    /// Whether it is up to date.
-    pub synced: bool,
-    /// Its address.
-    pub peer: Option<SocketAddr>,
-    /// When it connected, in Unix milliseconds.
-    pub since_ms: i64,
-    /// Proposals that it has not acknowledged.
-    pub lag: u64,
-    /// Bytes queued for it.
-    pub queued_bytes: usize,
-    /// The last zxid sent to it.
-    pub last_zxid: i64,
-    /// Packets.
-    pub counts: PacketCounts,
-}
-
-/// Packets from and to a member.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct PacketCounts {
-    /// Packets received.
-    pub received: u64,
-    /// Packets sent.
-    pub sent: u64,
-    /// Client requests among the packets received.
-    pub requests: u64,
-}
-
-impl ObserverConnection {
-    /// Returns the counters relative to `before`, their values at the last reset.
-    pub fn since(mut self, before: PacketCounts) -> ObserverConnection {
-        let counts = &mut self.counts;
-        counts.received = counts.received.saturating_sub(before.received);
-        counts.sent = counts.sent.saturating_sub(before.sent);
-        counts.requests = counts.requests.saturating_sub(before.requests);
-        if counts.sent == 0 {
-            self.last_zxid = -1;
-        }
-        self
     }
 }
 

@@ -1,9 +1,9 @@
 //! Builds a server without sockets for unit tests, here and in the HTTP application.
 
+use crate::Server;
 use crate::net::handshakes::TlsHandshakeTracker;
 use crate::platform::clock::Clock;
 use crate::security::certificates::TlsContexts;
-use crate::state::Server;
 use crate::storage::disk::DiskStats;
 use crate::storage::snapshots::Snapshotter;
 use std::path::Path;

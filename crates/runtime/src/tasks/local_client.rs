@@ -1,7 +1,7 @@
 //! Submits requests on the operator's behalf. They use an in-process client connection, so they are
 //! validated, logged and answered like any other request.
 
-use crate::state::Server;
+use crate::Server;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::Notify;

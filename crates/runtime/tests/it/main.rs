@@ -8,8 +8,8 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use zooid_config::{Config, ConfigSources};
+use zooid_runtime::Server;
 use zooid_runtime::net::filtered_socket::Filters;
-use zooid_runtime::state::Server;
 use zooid_zab::Role;
 
 /// Half of `syncLimit`, so only the failure detector can replace a leader in time.

@@ -1,9 +1,9 @@
 //! Tests the output of `/metrics` and `mntr`.
 
 use super::{answer, ask, connect, connect_with_session, server, server_with};
+use crate::Server;
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::prometheus::{MetricNamingVersion, page};
-use crate::state::Server;
 use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
 use std::path::Path;

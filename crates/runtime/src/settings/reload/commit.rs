@@ -7,8 +7,8 @@
 
 use super::edits::{SASL_PROVIDER, SASL_PROVIDER_KEY};
 use super::messages::{Edits, PolicyPlan};
+use crate::Server;
 use crate::security::logins::random;
-use crate::state::Server;
 use crate::tasks::local_client::submit_multi;
 use std::collections::{BTreeMap, BTreeSet};
 use zooid_config::{ChangeSet, PasswordMode, Policy, SubtreeAcl, is_replicated};

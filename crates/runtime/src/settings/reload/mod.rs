@@ -19,9 +19,9 @@ mod validation;
 
 pub use messages::{Change, Edits, LockedOutClient, Plan, UserEdit};
 
+use crate::Server;
 use crate::ensemble::config_files;
 use crate::security::logins;
-use crate::state::Server;
 use actions::SettingsState;
 use std::collections::BTreeSet;
 use std::hash::RandomState;

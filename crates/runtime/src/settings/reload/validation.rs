@@ -9,9 +9,9 @@
 
 use super::messages::{Change, Edits, Plan, PolicyPlan};
 use super::{clients, edits, files};
+use crate::Server;
 use crate::admin::cluster::membership;
 use crate::settings::{log_level, preflight};
-use crate::state::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use zooid_config::{Config, MemberConfig, MemberSources, Policy, ReloadedConfig, Warning};
