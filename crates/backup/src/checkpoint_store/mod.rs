@@ -7,16 +7,14 @@
 //! The digits count down, so a listing of one key finds the newest checkpoint. They are split into directories of 256
 //! entries, because MinIO and file systems read a whole directory to list its first key.
 //!
-//! A *legacy* checkpoint is the object `mark`, or one of format 1 at a location that is flagged as
-//! immutable. Each checkpoint of format 2 names the legacy objects that its writer has seen. Any other one was written
-//! later, and takes precedence. That orders the two formats without a clock.
-//!
 //! A *timeline* is one continuous history in a backup. Its *checkpoint* records how far it is complete, and which member
 //! writes it: a member *claims* the timeline by storing a checkpoint with its own name. A checkpoint's *sequence number* is
 //! the number of checkpoints before it. A *refusal* is a request that the bucket denies, by its permissions or a lock.
 //!
 //! `archive-1` is the directory with the snapshots, the log segments and `mark`. Formats 1 and 2 and the flag are outside it,
 //! so credentials that are limited to it can access only `mark`.
+
+pub(crate) mod earlier_formats;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,9 +24,6 @@ use crate::error::BackupError;
 use crate::names::{ARCHIVE_DIR, CHECKPOINT_OBJECT, Timeline};
 
 const FORMAT_2_DIR: &str = "checkpoints-2";
-const FORMAT_1_DIR: &str = "checkpoints-1";
-/// Only a location with this object has checkpoints of format 1.
-pub(crate) const FORMAT_1_FLAG: &str = "immutable-1";
 
 /// The checkpoints of one directory differ in this many bits of their sequence numbers.
 pub(crate) const DIRECTORY_BITS: u32 = 8;
@@ -71,38 +66,12 @@ impl CheckpointStore {
         // The legacy objects are read last. One that was read first could be replaced meanwhile, and would then seem new.
         let name = none_if_refused(objects.newest(&format_2_dir(timeline)).await)?;
         let text = get_if_named(objects, name.as_deref()).await?;
-        // `seen` names the legacy objects that the writer of `newest` knew, and `state` below those that exist now.
+        // `seen` names the legacy objects that the writer of `newest` knew, and `state` those that exist now.
         let (newest, seen) = text.as_deref().and_then(LegacyState::decode).unzip();
         // Without a checkpoint of format 2, nothing was seen, and every legacy object counts as new.
         let seen = seen.unwrap_or_default();
 
-        let mark = objects.get(&mark_name(timeline)).await?;
-        let uses_format_1 = none_if_refused(objects.get(FORMAT_1_FLAG).await)?.is_some();
-        let format_1_name = match uses_format_1 {
-            true => objects.newest(&format_1_dir(timeline)).await?,
-            false => None,
-        };
-        let format_1 = get_if_named(objects, format_1_name.as_deref()).await?;
-        let state = LegacyState {
-            mark_crc32: mark.as_deref().map(crc32fast::hash),
-            format_1: format_1_name.as_deref().map(file_name),
-            writes: seen.writes,
-        };
-        let [mark, format_1] = [mark, format_1].map(|it| StoredCheckpoint::decode(&it?));
-
-        let is_mark_new = state.mark_crc32 != seen.mark_crc32;
-        // A lifecycle rule can delete the newest object of format 1 before an older one, so a different name need not be new.
-        // The file names count down, so a smaller string is newer. If none exists now, `None` also compares as less, which is
-        // harmless: `format_1` is then `None` too.
-        let is_format_1_new = seen.format_1.is_none() || state.format_1 < seen.format_1;
-        let new_legacy = latest_legacy(
-            if is_mark_new { mark.as_ref() } else { None },
-            if is_format_1_new {
-                format_1.as_ref()
-            } else {
-                None
-            },
-        );
+        let (new_legacy, state) = earlier_formats::read(objects, timeline, &seen).await?;
         let cursor = CheckpointCursor {
             next_sequence: next_sequence(name.as_deref()),
             legacy_state: state,
@@ -163,12 +132,6 @@ impl CheckpointCursor {
     }
 }
 
-/// Returns the legacy checkpoint with the higher zxid. `mark` may have been replaced after its lock expired.
-fn latest_legacy(mark: Option<&Checkpoint>, format_1: Option<&Checkpoint>) -> Option<Checkpoint> {
-    let candidates = mark.into_iter().chain(format_1);
-    candidates.max_by_key(|(it, _)| it.mark.zxid).cloned()
-}
-
 /// Reads the object that a listing has found. Returns `None` if it found none, or the object no longer exists.
 async fn get_if_named(
     objects: &impl CheckpointObjects,
@@ -207,14 +170,6 @@ pub(crate) fn sequence(name: &str) -> Option<u64> {
 fn next_sequence(newest: Option<&str>) -> u64 {
     let newest = newest.and_then(sequence);
     newest.map_or(0, |it| it.saturating_add(1))
-}
-
-fn file_name(name: &str) -> String {
-    name.rsplit('/').next().unwrap_or(name).to_owned()
-}
-
-fn format_1_dir(timeline: &Timeline) -> String {
-    format!("{FORMAT_1_DIR}/{timeline}")
 }
 
 pub(crate) fn format_2_dir(timeline: &Timeline) -> String {
