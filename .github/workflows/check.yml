@@ -15,12 +15,12 @@ permissions:
 jobs:
   # The packages are built without the tests' caches and privileges.
   dist:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 180
     # The image determines the compiler, and the glibc that the Debian package needs.
     container: rust:1.100-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user

@@ -8,12 +8,12 @@ permissions: {}
 
 jobs:
   version:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     permissions:
       contents: read
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag matches the version
@@ -45,7 +45,7 @@ jobs:
   # Only this job can write to the repository and the registry, and it runs none of the project's code or dependencies.
   publish:
     needs: check
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     permissions:
       contents: write
@@ -56,7 +56,7 @@ jobs:
       run:
         working-directory: dist
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           sparse-checkout: deploy
@@ -95,7 +95,7 @@ jobs:
   # Only this job can write to GitHub Pages. It checks out nothing.
   publish-site:
     needs: [site, publish]
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     permissions:
       pages: write

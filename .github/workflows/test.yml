@@ -30,7 +30,7 @@ permissions:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: ${{ inputs.timeout-minutes }}
     # The suites need root on Debian, where xtask installs the system packages, Java 25, Maven 3.10, Python and GCC.
     container:
@@ -40,7 +40,7 @@ jobs:
       # --volume: Podman cannot keep its overlay storage on the container's overlay file system.
       options: --privileged --init --volume /tmp
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
@@ -53,11 +53,11 @@ jobs:
           xargs -n 1 </sys/fs/cgroup/cgroup.procs >/sys/fs/cgroup/job/cgroup.procs || true
           echo +cpu +cpuset +io +memory +pids +hugetlb >/sys/fs/cgroup/cgroup.subtree_control
       # Debian 12's Go and Node.js are too old for the suites.
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
           cache: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - uses: mamba-org/setup-micromamba@v3
@@ -70,7 +70,7 @@ jobs:
           key: ${{ inputs.name }}
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - name: Cache the suites' downloads
-        uses: actions/cache@v5
+        uses: actions/cache@v6
         with:
           path: |
             ~/.m2/repository
