@@ -36,15 +36,13 @@ HEAD = '''\
 
 import asyncio
 from collections.abc import Awaitable, Sequence
-from typing import Any, Generic, Self, TypeVar, final
+from typing import Any, Self, final
 
 from . import aio
 from ._call import Call
 from ._zooid import Change, Choice, Data, Event, Instance, Op, Rights, Stat, Waiting
 from .errors import ZooidError
 from .options import Login, Tls
-
-_T = TypeVar("_T")
 '''
 
 

@@ -2,15 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable, Sequence
-from typing import Any, Generic, Self, TypeVar, final
+from typing import Any, Self, final
 
 from . import aio
 from ._call import Call
 from ._zooid import Change, Choice, Data, Event, Instance, Op, Rights, Stat, Waiting
 from .errors import ZooidError
 from .options import Login, Tls
-
-_T = TypeVar("_T")
 
 @final
 class AsyncHold:
@@ -76,14 +74,14 @@ class AsyncHolds:
     def release(self) -> Call[None]:
         """Release all locks. Does nothing if they are already released, or in a forked child."""
 
-class AsyncLine(Generic[_T]):
+class AsyncLine[T]:
     @property
     def path(self) -> str: ...
-    def take(self, timeout: float | None = None) -> Call[_T | None]: ...
+    def take(self, timeout: float | None = None) -> Call[T | None]: ...
     def line(self) -> Call[list[Waiting]]: ...
 
-class AsyncEvents(Generic[_T]):
-    def next(self) -> Call[_T | None]: ...
+class AsyncEvents[T]:
+    def next(self) -> Call[T | None]: ...
 
 @final
 class AsyncCounter:

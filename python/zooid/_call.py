@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Generator
 from types import TracebackType
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class _Future(asyncio.Future[T]):
+class _Future[T](asyncio.Future[T]):
     """A future that also works in `async with` and that does not leak its result when its task is cancelled."""
 
     def __await__(self) -> Generator[Any, None, T]:
@@ -47,7 +45,7 @@ class _Future(asyncio.Future[T]):
             result.__exit__(kind, error, trace)
 
 
-class Call(_Future[T], Coroutine[Any, Any, T]):
+class Call[T](_Future[T], Coroutine[Any, Any, T]):
     """A request that is already in flight. It is a future, a coroutine and an asynchronous context manager."""
 
     def send(self, _: object, /) -> Any:

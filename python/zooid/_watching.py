@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 # Each client supplies its own iterator types.
-WatchEvents = TypeVar("WatchEvents")
-NodeValues = TypeVar("NodeValues")
-ChildNames = TypeVar("ChildNames")
-States = TypeVar("States")
 
 
-class Watching(Generic[WatchEvents, NodeValues, ChildNames, States]):
+class Watching[WatchEvents, NodeValues, ChildNames, States]:
     """The client methods that return iterators."""
 
     def _iterate(self, source: str, *arguments: object) -> Any:

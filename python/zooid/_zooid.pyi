@@ -5,7 +5,7 @@ methods, which are marked `# at once`.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, ParamSpec, Self, TypeAlias, TypeVar, final
+from typing import Any, Self, final
 
 from . import client
 from ._awaiting import AsyncBarrier as AsyncBarrier
@@ -26,13 +26,10 @@ from ._awaiting import Awaiting as Awaiting
 from .errors import ZooidError
 from .options import Login, Tls
 
-_T = TypeVar("_T")
-_P = ParamSpec("_P")
-
 #: Node data. A `str` is encoded as UTF-8, and None is stored as null.
-Data: TypeAlias = bytes | bytearray | str | None
+type Data = bytes | bytearray | str | None
 #: An ACL: one entry such as `world:anyone:cdrwa`, or a list of entries.
-Rights: TypeAlias = str | Sequence[str]
+type Rights = str | Sequence[str]
 
 def forked() -> None: ...
 def end_all() -> None: ...
@@ -146,10 +143,10 @@ class Op:
         """Fail the transaction if the node does not exist or has another version."""
 
 @final
-class Pending(Generic[_T]):
+class Pending[T]:
     """The result of a request started with `Client.submit`."""
 
-    def result(self, timeout: float | None = None) -> _T:
+    def result(self, timeout: float | None = None) -> T:
         """Wait for the result. Raise `TimeoutError` after `timeout` seconds; the call can be repeated."""
 
     def done(self) -> bool:
@@ -313,14 +310,14 @@ class Holds:
     def release(self) -> None:
         """Release all locks. Does nothing if they are already released, or in a forked child."""
 
-class Line(Generic[_T]):
+class Line[T]:
     @property
     def path(self) -> str: ...
-    def take(self, timeout: float | None = None) -> _T | None: ...
+    def take(self, timeout: float | None = None) -> T | None: ...
     def line(self) -> list[Waiting]: ...
 
-class Events(Generic[_T]):
-    def next(self) -> Pending[_T | None]: ...  # at once
+class Events[T]:
+    def next(self) -> Pending[T | None]: ...  # at once
 
 @final
 class Counter:
@@ -558,7 +555,7 @@ class Blocking:
     def trouble(self) -> str | None:
         """The reason why the client is disconnected, or None while it is connected."""
 
-    def submit(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> Pending[_T]:
+    def submit[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Pending[T]:
         """Send a request without waiting for the reply: `client.submit(client.get, "/a").result()`."""
 
     def get(self, path: str) -> tuple[bytes | Any, Stat]:

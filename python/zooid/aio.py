@@ -11,8 +11,8 @@ A call sends its request immediately and returns an awaitable `Call`, so many re
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Generator
-from typing import TYPE_CHECKING, Any, Callable, Generic, Self, TypeVar, Union
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+from typing import TYPE_CHECKING, Any, Self
 
 from . import _zooid
 from ._call import Call
@@ -28,10 +28,8 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncLock", "Call", "Client", "Events"]
 
-T = TypeVar("T")
 
-
-async def _result(future: asyncio.Future[T], deadline: float | None) -> T:
+async def _result[T](future: asyncio.Future[T], deadline: float | None) -> T:
     """Wait for `future`. Neither a timeout nor the caller's cancellation cancels it."""
     if not future.done():
         await asyncio.wait([future], timeout=None if deadline is None else deadline - future.get_loop().time())
@@ -40,7 +38,7 @@ async def _result(future: asyncio.Future[T], deadline: float | None) -> T:
     return future.result()
 
 
-class Events(Generic[T]):
+class Events[T]:
     """An asynchronous iterator over events. Cancelling `next` loses no event."""
 
     def __init__(self, events: AsyncEvents[T] | Callable[[], AsyncEvents[T] | Awaitable[AsyncEvents[T]]]) -> None:
@@ -86,7 +84,7 @@ class Events(Generic[T]):
 class Client(
     _zooid.Awaiting,
     Holding["AsyncLock[AsyncHold]", "AsyncLock[AsyncHolds]"],
-    Watching[Events[Event], Events[tuple[Union[bytes, Any], Union[Stat, Any]]], Events[list[str]], Events[str]],
+    Watching[Events[Event], Events[tuple[bytes | Any, Stat | Any]], Events[list[str]], Events[str]],
 ):
     """An asyncio ZooKeeper client, bound to the event loop in which it is created.
 
@@ -154,7 +152,7 @@ class Client(
             for name in names:
                 yield name
 
-    async def config(self, path: str, kind: type[T] | Callable[[Any], T]) -> AsyncConfig[T]:
+    async def config[T](self, path: str, kind: type[T] | Callable[[Any], T]) -> AsyncConfig[T]:
         """Return a typed view of the JSON in a node, kept up to date by a watch.
 
         `kind` is a dataclass, a type such as `dict[str, int]`, or a function that converts decoded JSON.

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Callable, Generic, Self, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Self
 
 from . import _zooid
 from ._watching import Watching
@@ -16,10 +16,8 @@ from .settings import Config
 if TYPE_CHECKING:
     from ._zooid import Hold, Holds
 
-T = TypeVar("T")
 
-
-class Events(Generic[T]):
+class Events[T]:
     """A blocking iterator over events. `next` also accepts a timeout."""
 
     def __init__(self, events: _zooid.Events[T]) -> None:
@@ -52,7 +50,7 @@ class Events(Generic[T]):
 class Client(
     _zooid.Blocking,
     Holding["Lock[Hold]", "Lock[Holds]"],
-    Watching[Events[Event], Events[tuple[Union[bytes, Any], Union[Stat, Any]]], Events[list[str]], Events[str]],
+    Watching[Events[Event], Events[tuple[bytes | Any, Stat | Any]], Events[list[str]], Events[str]],
 ):
     """A blocking ZooKeeper client. Threads and greenlets can share it.
 
@@ -86,7 +84,7 @@ class Client(
         for names in Events(self._child_pages(path)):
             yield from names
 
-    def config(self, path: str, kind: type[T] | Callable[[Any], T]) -> Config[T]:
+    def config[T](self, path: str, kind: type[T] | Callable[[Any], T]) -> Config[T]:
         """Return a typed view of the JSON in a node, kept up to date by a watch.
 
         `kind` is a dataclass, a type such as `dict[str, int]`, or a function that converts decoded JSON.

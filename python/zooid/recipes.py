@@ -7,7 +7,7 @@ import inspect
 import sys
 import threading
 from contextlib import suppress
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from .errors import HoldLostError, LockTimeout
 
@@ -20,17 +20,8 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncLock", "Holding", "Lock"]
 
-#: The result of acquiring one lock or several: blocking, asyncio, or either.
-H = TypeVar("H", bound="Hold | Holds")
-A = TypeVar("A", bound="AsyncHold | AsyncHolds")
-K = TypeVar("K", bound="Hold | Holds | AsyncHold | AsyncHolds")
-#: A client's lock type for one path, and for several.
-One = TypeVar("One")
-Several = TypeVar("Several")
-Method = TypeVar("Method", bound="Callable[..., object]")
 
-
-class Holding(Generic[One, Several]):
+class Holding[One, Several]:
     """The client methods that return locks."""
 
     def _one(self, timeout: float | None, kind: str, path: str, **options: Any) -> One:
@@ -120,7 +111,7 @@ class Holding(Generic[One, Several]):
         return self._one(timeout, "leader", path, names=names, data=name, acl=acl)
 
 
-class _Acquisition(Generic[K]):
+class _Acquisition[K: Hold | Holds | AsyncHold | AsyncHolds]:
     """One successful `acquire` or `with`."""
 
     def __init__(self, hold: K, owner: object, scoped: bool) -> None:
@@ -133,7 +124,7 @@ class _Acquisition(Generic[K]):
         self.watcher: _LossWatcher | None = None
 
 
-class _LockBase(Generic[K]):
+class _LockBase[K: Hold | Holds | AsyncHold | AsyncHolds]:
     """The behaviour that both lock classes share: all of it except waiting."""
 
     def __init__(self, line: Line[K] | AsyncLine[K], timeout: float | None) -> None:
@@ -209,7 +200,7 @@ class _LockBase(Generic[K]):
         raise RuntimeError(f"cannot release: {self._path} is not held by this lock object")
 
 
-def _timeout_first(acquire: Method) -> Method:
+def _timeout_first[Method: Callable[..., object]](acquire: Method) -> Method:
     """Make `help` and `inspect` show the documented form, `acquire(timeout=None, *, blocking=True)`.
 
     The method cannot be declared that way, because Python would then reject `acquire(True, timeout=5)`.
@@ -225,7 +216,7 @@ def _hold_lost(hold: object, reason: str) -> HoldLostError:
     return HoldLostError(f"{hold!r} was lost before the `with` block ended: {reason}")
 
 
-class Lock(_LockBase[H]):
+class Lock[H: Hold | Holds](_LockBase[H]):
     """A distributed lock, semaphore or election with the interface of `threading.Lock`. It is not reentrant.
 
     It stays held until `release()`, the end of the `with` block, or the end of the session.
@@ -276,7 +267,7 @@ class Lock(_LockBase[H]):
         return self._line.line()
 
 
-class AsyncLock(_LockBase[A]):
+class AsyncLock[A: AsyncHold | AsyncHolds](_LockBase[A]):
     """The lock of the asyncio client, with the interface of `asyncio.Lock`.
 
     If the lock is lost inside `async with`, the task is cancelled before another client can acquire it, and the block

@@ -7,8 +7,8 @@ import dataclasses
 import enum
 import threading
 import typing
-from collections.abc import AsyncIterator, Iterator
-from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar, Union
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import TYPE_CHECKING, Any, Union
 
 from .errors import BadDataError, ZooidError
 
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncConfig", "Config"]
 
-T = TypeVar("T")
 
 #: The decoded JSON type that represents each supported Python type.
 _JSON: dict[Any, Any] = {
@@ -100,7 +99,7 @@ def merge(held: Any, was: Any, new: Any) -> Any:
     return held if isinstance(new, list) and repr(was) == repr(new) else new
 
 
-class _Values(Generic[T]):
+class _Values[T]:
     """Tracks the last valid value, for both clients."""
 
     def __init__(self, settings: Settings | AsyncSettings, kind: type[T] | Callable[[Any], T]) -> None:
@@ -166,7 +165,7 @@ class _Values(Generic[T]):
         return after
 
 
-class Config(_Values[T]):
+class Config[T](_Values[T]):
     """A shared configuration value."""
 
     def __init__(self, settings: Settings, kind: type[T] | Callable[[Any], T]) -> None:
@@ -197,7 +196,7 @@ class Config(_Values[T]):
                 return
 
 
-class AsyncConfig(_Values[T]):
+class AsyncConfig[T](_Values[T]):
     """A shared configuration value, for asyncio."""
 
     def __init__(self, settings: AsyncSettings, kind: type[T] | Callable[[Any], T]) -> None:
