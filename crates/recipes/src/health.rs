@@ -18,9 +18,9 @@ use crate::error::Error;
 ///
 /// ```no_run
 /// # async fn example(client: zooid_client::Client) -> Result<(), zooid_recipes::Error> {
-/// use zooid_recipes::{Discovery, Health, Instance};
+/// use zooid_recipes::{Discovery, ServiceHealthCheck, Instance};
 /// let web = Instance::new("web").address("web1").port(8080);
-/// let health = Health::http("http://web1:8080/health")?;
+/// let health = ServiceHealthCheck::http("http://web1:8080/health")?;
 /// let me = Discovery::new(&client, "/services").register_while(web, health).await?;
 /// # Ok(())
 /// # }
@@ -42,7 +42,7 @@ enum HealthCheckKind {
 
 impl ServiceHealthCheck {
     /// Creates a check that passes if a GET request to `address` returns a status below 400. For
-    /// HTTPS, use a [command](Health::command) such as `curl`.
+    /// HTTPS, use a [command](ServiceHealthCheck::command) such as `curl`.
     ///
     /// # Errors
     ///

@@ -48,7 +48,7 @@ pub struct Hold {
     pub(crate) role: Option<ReadWriteRole>,
 }
 
-/// The read-write state of a [`Hold`] from a [`ReadWriteLock`](crate::ReadWrite).
+/// The read-write state of a [`Hold`] from a [`ReadWriteLock`](crate::ReadWriteLock).
 #[derive(Debug)]
 pub(crate) enum ReadWriteRole {
     Reader {
@@ -160,7 +160,7 @@ impl Hold {
 
     /// Returns the path of the hold's node. Deleting the node breaks the hold.
     ///
-    /// With [`NamingConvention::Both`](crate::Names::Both), there is a second node with kazoo's name, and
+    /// With [`NamingConvention::Both`](crate::NamingConvention::Both), there is a second node with kazoo's name, and
     /// deleting that also breaks the hold.
     pub fn path(&self) -> &str {
         &self.ephemeral.node().path

@@ -14,14 +14,14 @@ use crate::wait_queue::{LockParticipant, WaitQueue};
 /// leader.
 ///
 /// It is compatible with Curator's `LeaderLatch` or kazoo's `Election`. For `LeaderSelector`, use
-/// [`LeaderSelector`](crate::Selector).
+/// [`LeaderSelector`](crate::LeaderSelector).
 ///
 /// ```no_run
 /// # async fn example(client: zooid_client::Client) -> Result<(), zooid_recipes::Error> {
 /// # async fn lead() {}
-/// use zooid_recipes::{Latch, Setup};
+/// use zooid_recipes::{LeaderLatch, RecipeOptions};
 ///
-/// let latch = Latch::with(&client, "/billing/leader", Setup::default().data("host-1"));
+/// let latch = LeaderLatch::with(&client, "/billing/leader", RecipeOptions::default().data("host-1"));
 /// loop {
 ///     let leadership = latch.lead().await?;
 ///     tokio::select! {

@@ -65,6 +65,9 @@ pub use read_write::{ReadWriteLock, ReadWriteLockHalf};
 pub use selector::LeaderSelector;
 pub use semaphore::Semaphore;
 pub use wait_queue::LockParticipant;
-// Part of the stable API.
+// Released examples use these names.
 #[doc(hidden)]
-pub use self::RecipeOptions as Setup;
+pub use self::{
+    LeaderLatch as Latch, LeaderSelector as Selector, NamingConvention as Names,
+    ReadWriteLock as ReadWrite, RecipeOptions as Setup, ServiceHealthCheck as Health,
+};

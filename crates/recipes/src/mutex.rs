@@ -12,7 +12,7 @@ use crate::wait_queue::{LockParticipant, WaitQueue};
 
 /// A distributed lock that is granted to one process at a time, in request order.
 ///
-/// Depending on [`NamingConvention`](crate::Names), it is compatible with Curator's `InterProcessMutex` and
+/// Depending on [`NamingConvention`](crate::NamingConvention), it is compatible with Curator's `InterProcessMutex` and
 /// `LeaderSelector`, or with kazoo's `Lock` and `Election`. The lock is not re-entrant. It also waits
 /// for read-write locks and elections on the same path, in either naming. A semaphore on that path is an
 /// [`Error::Conflict`].

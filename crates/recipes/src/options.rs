@@ -11,8 +11,8 @@ use crate::error::Error;
 /// Curator and kazoo recognise only their own.
 ///
 /// ```
-/// use zooid_recipes::Names;
-/// assert_eq!("kazoo".parse(), Ok(Names::Kazoo));
+/// use zooid_recipes::NamingConvention;
+/// assert_eq!("kazoo".parse(), Ok(NamingConvention::Kazoo));
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum NamingConvention {
@@ -69,8 +69,8 @@ impl FromStr for NamingConvention {
 /// Options for the nodes that a recipe creates.
 ///
 /// ```
-/// use zooid_recipes::{Names, Setup};
-/// let setup = Setup::default().names(Names::Kazoo).data("worker 7");
+/// use zooid_recipes::{NamingConvention, RecipeOptions};
+/// let setup = RecipeOptions::default().names(NamingConvention::Kazoo).data("worker 7");
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

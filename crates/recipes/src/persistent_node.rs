@@ -18,9 +18,9 @@ pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 ///
 /// ```no_run
 /// # async fn example(client: zooid_client::Client) -> Result<(), zooid_recipes::Error> {
-/// use zooid_recipes::{PersistentNode, Setup};
-/// let setup = Setup::default().data("10.0.0.5");
-/// let node = PersistentNode::with(&client, "/hosts/a", setup).keep();
+/// use zooid_recipes::{PersistentNode, RecipeOptions};
+/// let setup = RecipeOptions::default().data("10.0.0.5");
+/// let node = PersistentNode::with(&client, "/hosts/a", setup).start();
 /// node.present().await?;
 /// // …
 /// node.remove().await?;
@@ -73,7 +73,13 @@ impl PersistentNode {
         self.start_unless_suspended(false)
     }
 
-    /// Like `keep`, but does not create the node while it is withheld.
+    // A released example uses this name.
+    #[doc(hidden)]
+    pub fn keep(&self) -> PersistentNodeHandle {
+        self.start()
+    }
+
+    /// Like `start`, but does not create the node while it is withheld.
     pub(crate) fn start_unless_suspended(&self, is_suspended: bool) -> PersistentNodeHandle {
         let (data, wanted) = watch::channel(DesiredState {
             data: self.setup.data.clone(),
@@ -117,7 +123,7 @@ pub enum PersistentNodeStatus {
         /// The owner's session ID.
         session: i64,
     },
-    /// The node is absent because its [`ServiceHealthCheck`](crate::Health) check is not passing.
+    /// The node is absent because its [`ServiceHealthCheck`](crate::ServiceHealthCheck) check is not passing.
     Withheld,
     /// The servers rejected the node. The task keeps retrying.
     Refused(Error),

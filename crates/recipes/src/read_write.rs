@@ -23,7 +23,7 @@ use crate::wait_queue::{LockParticipant, WaitQueue};
 ///
 /// ```no_run
 /// # async fn example(client: zooid_client::Client) -> Result<(), zooid_recipes::Error> {
-/// let lock = zooid_recipes::ReadWrite::new(&client, "/locks/index");
+/// let lock = zooid_recipes::ReadWriteLock::new(&client, "/locks/index");
 /// let mut hold = lock.write().lock().await?;
 /// // Write; then let others read too, but no other writer in between:
 /// hold.step_down().await?;

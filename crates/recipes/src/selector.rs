@@ -17,7 +17,7 @@ use crate::wait_queue::{LockParticipant, WaitQueue};
 /// ```no_run
 /// # async fn example(client: zooid_client::Client) -> Result<(), zooid_recipes::Error> {
 /// # async fn one_round() {}
-/// let selector = zooid_recipes::Selector::new(&client, "/billing/leader", "host-1");
+/// let selector = zooid_recipes::LeaderSelector::new(&client, "/billing/leader", "host-1");
 /// loop {
 ///     let leadership = selector.lead().await?;
 ///     tokio::select! {

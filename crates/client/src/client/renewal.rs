@@ -99,6 +99,12 @@ impl SessionOrigin {
 }
 
 impl Client {
+    // A released example uses this name.
+    #[doc(hidden)]
+    pub async fn again(&self) -> Result<Client, Error> {
+        self.renew_session().await
+    }
+
     /// Returns a client for this session, or for a new session if this one has expired.
     ///
     /// The new session uses the same servers, options, login and identities, and all clones receive
@@ -107,7 +113,7 @@ impl Client {
     /// ```no_run
     /// # async fn example(mut client: zooid_client::Client) -> Result<(), zooid_client::Error> {
     /// if client.state() == zooid_client::SessionState::Expired {
-    ///     client = client.again().await?;
+    ///     client = client.renew_session().await?;
     /// }
     /// # Ok(())
     /// # }

@@ -2,5 +2,6 @@
 
 mod lab;
 mod manual;
+mod released_names;
 mod shared;
 mod simulated;
