@@ -507,7 +507,9 @@ mod tests {
         let mut sample = ensemble();
         for (name, value) in [
             ("clients_certificate_days_left", "4"),
+            ("certificate_renewal_overdue{key=\"clients\"}", "1"),
             ("disk_free_bytes{dir=\"log\"}", "5000000"),
+            ("capacity_level{resource=\"disk\"}", "1"),
             ("tree_memory_bytes", "90000000"),
             ("tree_memory_limit_bytes", "100000000"),
             ("capacity_level{resource=\"memory\"}", "1"),
@@ -516,7 +518,6 @@ mod tests {
             ("disk_volatile{dir=\"data\"}", "1"),
             ("open_file_descriptor_count", "99"),
             ("max_file_descriptor_count", "100"),
-            ("backup_restorable_age_seconds", "4000"),
         ] {
             set_metric(&mut sample, 1, name, value);
             set_metric(&mut sample, 2, name, value);
@@ -528,6 +529,14 @@ mod tests {
                 report.health_metrics = Metrics::parse("data_state{state=\"disputed\"}\t1");
             });
         }
+        let mut own = crate::SelfReport::default();
+        (own.id, own.state) = (Some(1), "follower".to_owned());
+        own.backup = Some(crate::BackupReport {
+            writes: true,
+            age_seconds: 4000,
+            ..Default::default()
+        });
+        sample.add_response("host1:2181", &own.line());
         let setup = DiagnosisInputs {
             config_file: None,
             plaintext: vec![("host1:2181".to_owned(), AnonymousAccess::Write)],

@@ -869,7 +869,14 @@ mod tests {
         set_metric(&mut sample, 2, "disk_free_bytes{dir=\"log\"}", "7000000.0");
         set_metric(&mut sample, 2, "open_file_descriptor_count", "1020");
         set_metric(&mut sample, 2, "max_file_descriptor_count", "1024");
+        set_metric(&mut sample, 2, "capacity_level{resource=\"disk\"}", "1");
         set_metric(&mut sample, 1, "members_certificate_days_left", "-3");
+        set_metric(
+            &mut sample,
+            1,
+            "certificate_renewal_overdue{key=\"members\"}",
+            "1",
+        );
         let verdict = sample.evaluate();
         let found = at(&verdict.findings, Level::Risk);
         let all = found.join("\n");

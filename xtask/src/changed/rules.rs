@@ -20,7 +20,7 @@ const fn rule(paths: &'static str, parts: &'static str) -> Rule {
 const RULES: &[Rule] = &[
     // The first tier covers these.
     rule("crates/*/tests crates/microbench/src crates/microbench/examples crates/sim/src crates/sim/examples bench", ""),
-    rule("clippy.toml deny.toml rustfmt.toml xtask/src/bench xtask/src/changed xtask/src/tidy", ""),
+    rule(".python-version deny.toml rustfmt.toml xtask/src/bench xtask/src/changed xtask/src/tidy", ""),
     rule(".shellcheckrc ruff.toml xtask/lint-exempt.txt xtask/semver.sh xtask/src/lint.rs", ""),
 
     rule("*.md */*.md interop/*/*/*.md docs", "book"),

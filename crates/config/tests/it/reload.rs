@@ -21,6 +21,7 @@ fn reload(before: &str, after: &str) -> Result<ReloadedConfig, String> {
 #[test]
 fn a_reloadable_key_gives_the_same_configuration_as_a_restart() {
     let users = tempfile::NamedTempFile::new().unwrap();
+    let administrator = format!("ann:{}", "0".repeat(64));
     let values = [
         "true",
         "5000",
@@ -31,6 +32,7 @@ fn a_reloadable_key_gives_the_same_configuration_as_a_restart() {
         "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
         "super:D/InIHSb7yEEbrWz8b9l71RjZJU=",
         "ruok",
+        &administrator,
     ];
     let base = format!(
         "enforce.auth.schemes=digest\nsasl.passwordFile=/dev/null\nminSessionTimeout=1\nauthProvider.0={}\n",
@@ -39,7 +41,6 @@ fn a_reloadable_key_gives_the_same_configuration_as_a_restart() {
     let keys = zooid_config::KEYS
         .iter()
         .map(|spec| spec.name.replace('*', ""));
-    let keys = keys.chain(["maxTreeBytes", "maxIdentities"].map(str::to_owned));
     let keys = Vec::from_iter(keys.filter(|key| check_reloadable(key).is_ok()));
     assert!(keys.len() > 30);
     for key in keys {

@@ -328,12 +328,6 @@ mod tests {
     }
 
     #[test]
-    fn the_released_inspection_says_that_it_omits_links() {
-        let notes = at(&assess(&healthy(), Target::Java), Level::Note).concat();
-        assert!(notes.contains("not checked: a link"), "{notes}");
-    }
-
-    #[test]
     fn a_member_that_is_down_is_a_blocker() {
         let mut inspection = healthy();
         let may_stop =

@@ -620,7 +620,7 @@ mod tests {
             .unwrap()
             .clone();
         // The transaction that opens the session stands for any write in flight.
-        while server.shared.outstanding.load(Ordering::Relaxed) == 0 {
+        while handle.counters.timeout_ms.load(Ordering::Relaxed) == 0 {
             tokio::task::yield_now().await;
         }
         handle.post(|mailbox| mailbox.close = Some(zooid_node::handle::CloseMode::Now));

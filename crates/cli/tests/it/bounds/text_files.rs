@@ -35,10 +35,12 @@ fn queue_items_from_lines_have_no_byte_order_mark() {
 fn the_first_line_of_a_configuration_file_names_a_member() {
     let fixture = Fixture::start();
     let status = format!("status --config input --admin-port {} --json", fixture.http);
-    for bytes in encodings(&format!("server.1=127.0.0.1:1:2;{}\n", fixture.address())) {
-        let (report, errors) = run(&fixture, &status, &bytes);
-        assert!(report.contains(&fixture.address()), "{report}{errors}");
-    }
+    let [marked, utf16] = encodings(&format!("server.1=127.0.0.1:1:2;{}\n", fixture.address()));
+    let (report, errors) = run(&fixture, &status, &marked);
+    assert!(report.contains(&fixture.address()), "{report}{errors}");
+    // A server refuses this file too.
+    let (_, errors) = run(&fixture, &status, &utf16);
+    assert!(errors.contains("the file is UTF-16"), "{errors}");
 }
 
 #[test]

@@ -23,22 +23,22 @@ async fn write(server: &TestServer, method: &str, target: &str, body: &str) -> (
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn json_bodies_are_strict_about_keys_and_lenient_about_encodings() {
+async fn json_bodies_are_strict_about_keys_and_need_a_declared_encoding() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path(), 140, PLAIN_PORT).await;
     server.owner(None).await.close().await;
     let acl = r#""acl":[{"scheme":"world","id":"anyone","permissions":"cdrwa"}]"#;
-    let encodings: [fn(&str) -> String; 3] = [
-        |text| format!("\u{feff}{text}"),
-        |text| text.chars().flat_map(|ascii| [ascii, '\0']).collect(),
-        |text| text.chars().flat_map(|ascii| ['\0', ascii]).collect(),
-    ];
-    for encode in encodings {
-        let multi = encode(r#"[{"op":"check","path":"/"}]"#);
-        let done = (200, String::new());
-        assert_eq!(write(&server, "POST", "/v1/multi", &multi).await, done);
-        let update = encode(&format!("{{{acl}}}"));
-        assert_eq!(write(&server, "PUT", "/v1/acl", &update).await, done);
+    let multi = r#"[{"op":"check","path":"/"}]"#;
+    let update = format!("{{{acl}}}");
+    for (method, target, body) in [("POST", "/v1/multi", multi), ("PUT", "/v1/acl", &update)] {
+        let marked = write(&server, method, target, &format!("\u{feff}{body}")).await;
+        assert_eq!(marked, (200, String::new()));
+        let utf16 = String::from_iter(body.chars().flat_map(|ascii| [ascii, '\0']));
+        let refused = write(&server, method, target, &utf16).await;
+        assert!(
+            refused.0 == 400 && refused.1.contains("UTF-16"),
+            "{refused:?}"
+        );
     }
     let before = server.json("/v1/acl", "").await;
     for (key, status, named) in [("aversion", 412, "version"), ("version", 400, "`version`")] {
