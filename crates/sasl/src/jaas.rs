@@ -109,6 +109,10 @@ impl Jaas {
         // As in Java, an unterminated quote ends at the end of its line, so parsing fails only
         // later. Report the quote as the cause.
         parsed.map_err(|error| match parser.tokens.open_quote {
+            _ if text.contains('\0') => JaasError {
+                line: error.line,
+                problem: NOT_UTF8.to_owned(),
+            },
             Some(line) => JaasError {
                 line,
                 problem: "the quotation mark that ends the value is missing".to_owned(),
