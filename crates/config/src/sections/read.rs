@@ -45,8 +45,8 @@ pub(crate) fn directory(v: &mut Values, key: Key) -> Option<PathBuf> {
     Some(path)
 }
 
-/// Reads a path, decoded as ISO-8859-1 like in Java. If it does not exist and its bytes are UTF-8, it is an error:
-/// a server on Java's reading would not find its data.
+/// Reads a path, decoded as ISO-8859-1 like in Java. If its bytes are UTF-8, it is an error unless only Java's reading exists:
+/// the server might not find its data.
 pub(crate) fn path(v: &mut Values, key: Key) -> Option<PathBuf> {
     let value = v.value(key)?.clone();
     Some(path_of(v, &value))
@@ -57,14 +57,21 @@ pub(crate) fn path_of(v: &mut Values, value: &Value) -> PathBuf {
     let text = &value.text;
     let path = PathBuf::from(text);
     if matches!(value.origin, ValueOrigin::File { .. })
-        && let Some(meant) = as_utf8(text).filter(|_| !os::exists(&path))
+        && let Some(meant) = as_utf8(text)
+        && (!os::exists(&path) || os::exists(meant.as_ref()))
     {
-        let text = format!(
+        let mut text = format!(
             "{} is UTF-8, but this file is read as ISO-8859-1, as in Apache ZooKeeper: write {}={}",
             value.name,
             value.name,
             escaped(&meant)
         );
+        if os::exists(&path) {
+            text += &format!(
+                ", or {} for the path that Java uses, which exists too",
+                escaped(&value.text)
+            );
+        }
         v.problem(Some(&value.origin), text);
     }
     path

@@ -355,8 +355,12 @@ fn section_2_a_path_in_utf_8_is_refused_with_its_escaped_form() {
     let error = load("données").unwrap_err().to_string();
     assert!(error.contains(r"/donn\u00e9es"), "{error}");
     assert_eq!(load(r"donn\u00e9es").unwrap(), meant);
-    // Apache ZooKeeper has used this directory with the same file.
+    // Either directory could have the data.
     std::fs::create_dir(&javas).unwrap();
+    let error = load("données").unwrap_err().to_string();
+    assert!(error.contains("which exists too"), "{error}");
+    // Apache ZooKeeper has used this directory with the same file.
+    std::fs::remove_dir(&meant).unwrap();
     assert_eq!(load("données").unwrap(), javas);
 }
 
