@@ -365,20 +365,25 @@ impl Values {
     }
 
     fn note_miscased(&mut self, name: &str, text: &str, origin: &ValueOrigin) {
-        if let Some(key) = requirement_named(name).filter(|_| !means_off(text)) {
+        if let Some(key) =
+            requirement_named(strip_bom(name).unwrap_or(name)).filter(|_| !means_off(text))
+        {
             let (name, text, origin) = (name.to_owned(), text.to_owned(), origin.clone());
             self.miscased.push((key, Value { name, text, origin }));
         }
     }
 
-    /// Reports each key in the wrong case as an error, unless the right key has the same value.
+    /// Reports each key in the wrong case, or after a byte order mark, as an error, unless the right key has the same value.
     fn reject_miscased(&mut self) {
         for (key, value) in std::mem::take(&mut self.miscased) {
             if !(self.text(key)).is_some_and(|it| it.eq_ignore_ascii_case(&value.text)) {
-                let text = format!(
+                let text = match strip_bom(&value.name) {
+                    Some(_) => "a byte order mark belongs to this key, so it would not be enforced: save the file without one".to_owned(),
+                    None => format!(
                     "keys are case-sensitive, so this would not be enforced: write {}, or remove it",
                     key.spec().name
-                );
+                ),
+                };
                 self.problem_value(key.spec(), &value, text);
             }
         }

@@ -340,6 +340,17 @@ fn section_2_a_byte_order_mark_is_reported_as_dangerous() {
 }
 
 #[test]
+fn a_byte_order_mark_does_not_switch_a_required_login_off() {
+    let text = "\u{feff}sessionRequireClientSASLAuth=true\ndataDir=/d\nclientPort=1\n";
+    let sources = ConfigSources {
+        text: Some(text.into()),
+        ..ConfigSources::default()
+    };
+    let error = Config::load(sources).unwrap_err().to_string();
+    assert!(error.contains("would not be enforced"), "{error}");
+}
+
+#[test]
 fn section_2_a_path_in_utf_8_is_refused_with_its_escaped_form() {
     let dir = tempfile::tempdir().unwrap();
     let load = |name: &str| {
