@@ -13,12 +13,20 @@ const FORMAT_1_DIR: &str = "checkpoints-1";
 /// Only a location with this object has checkpoints of format 1.
 pub(crate) const FORMAT_1_FLAG: &str = "immutable-1";
 
-/// Returns the legacy checkpoint that was written after those in `seen`, if any, and the legacy objects that exist now.
+/// The legacy checkpoints of a timeline.
+pub(super) struct Legacy {
+    /// The one that was written after those that the newest checkpoint of format 2 has seen.
+    pub(super) unseen: Option<Checkpoint>,
+    pub(super) mark: Option<Checkpoint>,
+    /// The objects that exist now.
+    pub(super) state: LegacyState,
+}
+
 pub(super) async fn read(
     objects: &impl CheckpointObjects,
     timeline: &Timeline,
     seen: &LegacyState,
-) -> Result<(Option<Checkpoint>, LegacyState), BackupError> {
+) -> Result<Legacy, BackupError> {
     let mark = objects.get(&mark_name(timeline)).await?;
     let uses_format_1 = none_if_refused(objects.get(FORMAT_1_FLAG).await)?.is_some();
     let format_1_name = match uses_format_1 {
@@ -38,7 +46,7 @@ pub(super) async fn read(
     // The file names count down, so a smaller string is newer. If none exists now, `None` also compares as less, which is
     // harmless: `format_1` is then `None` too.
     let is_format_1_new = seen.format_1.is_none() || state.format_1 < seen.format_1;
-    let new_legacy = latest_legacy(
+    let unseen = latest_legacy(
         if is_mark_new { mark.as_ref() } else { None },
         if is_format_1_new {
             format_1.as_ref()
@@ -46,7 +54,11 @@ pub(super) async fn read(
             None
         },
     );
-    Ok((new_legacy, state))
+    Ok(Legacy {
+        unseen,
+        mark,
+        state,
+    })
 }
 
 /// Returns the legacy checkpoint with the higher zxid. `mark` may have been replaced after its lock expired.

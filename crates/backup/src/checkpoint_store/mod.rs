@@ -12,7 +12,7 @@
 //! the number of checkpoints before it. A *refusal* is a request that the bucket denies, by its permissions or a lock.
 //!
 //! `archive-1` is the directory with the snapshots, the log segments and `mark`. Formats 1 and 2 and the flag are outside it,
-//! so credentials that are limited to it can access only `mark`.
+//! so credentials that are limited to it can access only `mark`, which is therefore kept as a copy of the checkpoint.
 
 pub(crate) mod earlier_formats;
 
@@ -27,6 +27,14 @@ const FORMAT_2_DIR: &str = "checkpoints-2";
 
 /// The checkpoints of one directory differ in this many bits of their sequence numbers.
 pub(crate) const DIRECTORY_BITS: u32 = 8;
+
+/// `mark` is updated beside format 2 at most this often. MinIO rewrites all versions of an object with each upload, and some
+/// of its releases refuse more than 10,000.
+const MAX_MARK_WRITES: u32 = 1000;
+
+/// Half of those writes may record mere progress, at this interval. Retention keeps the segments that a merged one
+/// replaces for longer, so a reader of `mark` finds the one that continues it.
+const MARK_REFRESH_INTERVAL_MS: i64 = 5 * 3_600_000;
 
 type Checkpoint = (StoredCheckpoint, CheckpointDetails);
 
@@ -53,6 +61,8 @@ pub(crate) struct CheckpointStore {
 struct CheckpointCursor {
     next_sequence: u64,
     legacy_state: LegacyState,
+    /// The checkpoint in `mark`.
+    mark: Option<Checkpoint>,
 }
 
 impl CheckpointStore {
@@ -66,18 +76,19 @@ impl CheckpointStore {
         // The legacy objects are read last. One that was read first could be replaced meanwhile, and would then seem new.
         let name = none_if_refused(objects.newest(&format_2_dir(timeline)).await)?;
         let text = get_if_named(objects, name.as_deref()).await?;
-        // `seen` names the legacy objects that the writer of `newest` knew, and `state` those that exist now.
+        // `seen` names the legacy objects that the writer of `newest` knew, and `legacy` those that exist now.
         let (newest, seen) = text.as_deref().and_then(LegacyState::decode).unzip();
         // Without a checkpoint of format 2, nothing was seen, and every legacy object counts as new.
         let seen = seen.unwrap_or_default();
 
-        let (new_legacy, state) = earlier_formats::read(objects, timeline, &seen).await?;
+        let legacy = earlier_formats::read(objects, timeline, &seen).await?;
         let cursor = CheckpointCursor {
             next_sequence: next_sequence(name.as_deref()),
-            legacy_state: state,
+            legacy_state: legacy.state,
+            mark: legacy.mark,
         };
         self.cursors().insert(timeline.clone(), cursor);
-        Ok(new_legacy.or(newest))
+        Ok(legacy.unseen.or(newest))
     }
 
     /// Stores the checkpoint after the one that was last read or written here, or else the first one. It does not
@@ -89,11 +100,13 @@ impl CheckpointStore {
         checkpoint: Checkpoint,
     ) -> Result<(), BackupError> {
         let mut cursor = self.cursors().get(timeline).cloned().unwrap_or_default();
-        // Timelines are found by listing `archive-1`, where `mark` is the first object of a new one.
-        if cursor.legacy_state.mark_crc32.is_none()
-            && let Err(error) = cursor.write_mark(objects, timeline, &checkpoint).await
-        {
-            tracing::debug!(%error, "cannot create the timeline's mark");
+        if cursor.is_mark_outdated(&checkpoint) {
+            // Failed attempts count too, so that a bucket that always refuses is not asked forever.
+            cursor.legacy_state.writes += 1;
+            // An immutable bucket refuses this. A reader of `mark` then finds the end of the timeline by listing it.
+            if let Err(error) = cursor.write_mark(objects, timeline, &checkpoint).await {
+                tracing::debug!(%error, "cannot update the timeline's mark");
+            }
         }
         let name = format_2_name(timeline, cursor.next_sequence, objects.random()?);
         let text = cursor.legacy_state.encode(&checkpoint.0, &checkpoint.1);
@@ -118,6 +131,30 @@ impl CheckpointStore {
 }
 
 impl CheckpointCursor {
+    /// Whether to update `mark` along with `next`. A new zxid and time alone are copied only rarely, because its
+    /// readers also find them by listing the log. Any other change is copied at once, within [`MAX_MARK_WRITES`].
+    fn is_mark_outdated(&self, (next, next_details): &Checkpoint) -> bool {
+        let writes = self.legacy_state.writes;
+        if writes >= MAX_MARK_WRITES {
+            return false;
+        }
+        let Some((legacy, details)) = &self.mark else {
+            return true;
+        };
+        let age_ms = next.mark.time_ms.saturating_sub(legacy.mark.time_ms);
+        let is_refresh_due = age_ms >= MARK_REFRESH_INTERVAL_MS && writes < MAX_MARK_WRITES / 2;
+        let has_other_writer =
+            legacy.writer_id != next.writer_id || legacy.mark.member != next.mark.member;
+        // A checkpoint is complete if everything up to its time is restorable, with no snapshot upload pending.
+        let has_completeness_changed = legacy.is_complete() != next.is_complete();
+        // `continued_in` names the timeline that supersedes this one. The details include the epoch history, keys and gaps.
+        is_refresh_due
+            || has_other_writer
+            || legacy.continued_in != next.continued_in
+            || has_completeness_changed
+            || details != next_details
+    }
+
     /// Stores the checkpoint as `mark`, and notes that object as seen.
     async fn write_mark(
         &mut self,
@@ -128,6 +165,7 @@ impl CheckpointCursor {
         let text = checkpoint.0.encode(&checkpoint.1);
         objects.put(&mark_name(timeline), &text).await?;
         self.legacy_state.mark_crc32 = Some(crc32fast::hash(text.as_bytes()));
+        self.mark = Some(checkpoint.clone());
         Ok(())
     }
 }
