@@ -38,7 +38,7 @@ impl From<io::Error> for CallError {
     fn from(error: io::Error) -> CallError {
         CallError::Unreachable(match is_refusal(&error) {
             true => format!(
-                "{error}; pass a --tls-ca and a --cert that suit it, and list it in --server by a name in its certificate"
+                "{error}; pass a --tls-ca and a --cert that suit it, or a --context that lists it by a name in its certificate"
             ),
             false => error.to_string(),
         })

@@ -22,7 +22,9 @@ pub(crate) fn for_all(
     };
     let settings = certificates::settings(&port.tls);
     let verified = match given {
-        Some(tls) if settings.client_auth == ClientAuth::Need => return Ok(tls),
+        Some(tls) if settings.client_auth == ClientAuth::Need => {
+            return Ok(with_listed_name(config, own_host, tls));
+        }
         Some(tls) => tls,
         None => Context::load(settings)?.into(),
     };
@@ -32,6 +34,22 @@ pub(crate) fn for_all(
         true => own.connect_unverified(host),
         false => verified.filter(&address::join(host, 0)),
     }))
+}
+
+/// Verifies the member at `own_host` by the host of its `server.N` line, because certificates rarely name a loopback address.
+fn with_listed_name(config: &Config, own_host: String, tls: Tls) -> Tls {
+    let own = (config.membership.as_ref())
+        .and_then(|it| it.members.get(&config.my_id?)?.addresses.first());
+    let Some(listed) = own
+        .map(|it| it.host.clone())
+        .filter(|it| !is_loopback(it) && it != "0.0.0.0")
+    else {
+        return tls;
+    };
+    Tls::new(move |host| {
+        let name = if host == own_host { &listed } else { host };
+        tls.filter(&address::join(name, 0))
+    })
 }
 
 /// For a member that accepts both plaintext and TLS: returns the TLS port of the members whose `server.N` line names none, and
