@@ -285,19 +285,6 @@ export interface MemberReport {
   zxid: HexId;
 }
 
-export interface Members {
-  leader: number | null;
-  members: Member[];
-  notes?: Finding[];
-  own: number | null;
-  serves: boolean;
-  state: EnsembleState;
-  summary: string;
-  survives_one_loss: boolean;
-  time_ms: number;
-  warnings: Finding[];
-}
-
 export interface MetricSample {
   age_ms: number;
   values: (number | null)[];

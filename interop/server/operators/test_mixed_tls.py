@@ -1,11 +1,15 @@
 """`--config` while a TLS port is added to one member after another."""
 
+import os
+import subprocess
+
 import pytest
 
 from harness import network
 from harness.ensemble import Ensemble
-from harness.expect import require
+from harness.expect import eventually, require
 from harness.plugin import zooid_only
+from harness.server import ZOOID
 
 from .test_limits import says, succeeds
 
@@ -61,3 +65,25 @@ def test_a_member_that_refuses_tls_is_not_retried_in_plaintext(folder):
         says(succeeds("admin", "list", "--config", local.config), f"skipped server.2 ({plain.host}:{TLS_PORT})")
         output = succeeds("admin", "list", "--config", plain.config)
         require("skipped" not in output, output)
+
+
+@zooid_only
+def test_tls_options_reach_a_member_with_only_a_tls_port(folder):
+    host = network.address(1)
+    network.command("ip", "link", "set", "lo", "up")
+    network.command("ip", "address", "replace", f"{host}/32", "dev", "lo")
+    options = {"cwd": folder, "env": {"HOME": folder, "PATH": os.environ["PATH"]}, "text": True}
+    directories = ["--config-dir", f"{folder}/ensemble/{host}/conf", "--data-dir", f"{folder}/ensemble/{host}/data"]
+    subprocess.run([ZOOID, "init", host, "--tls", *directories], check=True, capture_output=True, **options)
+    config = ["--config", f"ensemble/{host}/conf/zoo.cfg"]
+
+    def list_administrators(*tls):
+        return subprocess.run([ZOOID, "admin", "list", *config, *tls], check=False, capture_output=True, **options)
+
+    with subprocess.Popen([ZOOID, "serve", *config], stderr=subprocess.DEVNULL, **options) as server:
+        try:
+            eventually(lambda: list_administrators().returncode == 0, "the member serves")
+            done = list_administrators("--tls-ca", "ensemble/tls/ca.pem", "--cert", "ensemble/tls/admin.pem")
+            require(done.returncode == 0, done.stderr)
+        finally:
+            server.terminate()
