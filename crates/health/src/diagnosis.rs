@@ -530,13 +530,13 @@ mod tests {
             });
         }
         let mut own = crate::SelfReport::default();
-        (own.id, own.state) = (Some(1), "follower".to_owned());
+        (own.id, own.state) = (Some(3), "leader".to_owned());
         own.backup = Some(crate::BackupReport {
             writes: true,
             age_seconds: 4000,
             ..Default::default()
         });
-        sample.add_response("host1:2181", &own.line());
+        sample.add_response("host3:2181", &own.line());
         let setup = DiagnosisInputs {
             config_file: None,
             plaintext: vec![("host1:2181".to_owned(), AnonymousAccess::Write)],

@@ -26,6 +26,8 @@ fn each_call_has_an_example() {
     let mut calls = 0;
     for file in FILES {
         let text = fs::read_to_string(source.join(file).with_extension("rs")).unwrap();
+        // A hidden alias needs no example.
+        let text = text.replace("#[doc(hidden)]\n", "#[doc(hidden)]");
         for line in text.lines() {
             let line = line.trim_start();
             let called = line
