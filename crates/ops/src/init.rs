@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::pki::setting_line;
 use crate::pki::{CertificateSubject, InitOptions, KeyKind};
 use anyhow::{Context as _, Result, bail, ensure};
 use zooid_store::AtomicFile;
@@ -252,10 +253,9 @@ pub(crate) fn write_member(
     data_dir: &Path,
     settings: &str,
 ) -> Result<()> {
-    let escaped = |path: &Path| path.display().to_string().replace('\\', "\\\\");
     let config = format!(
         "# `zooid check-config FILE` explains each setting, and `zooid reload` applies changes.\n\
-         dataDir={}\n\
+         {}\
          tickTime=2000\n\
          initLimit=10\n\
          syncLimit=5\n\
@@ -266,10 +266,13 @@ pub(crate) fn write_member(
          \n\
          # Authentication is optional for clients. `zooid user add` adds users.\n\
          authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
-         sasl.passwordFile={}\n\
+         {}\
          {settings}",
-        escaped(data_dir),
-        escaped(&config_dir.join("users")),
+        setting_line("dataDir", &data_dir.to_string_lossy()),
+        setting_line(
+            "sasl.passwordFile",
+            &config_dir.join("users").to_string_lossy()
+        ),
     );
     write_private(&dir.join("conf"), "zoo.cfg", &config)?;
     write_private(&dir.join("conf"), "users", "")?;

@@ -106,16 +106,18 @@ impl Server {
         if self.running.is_some() {
             return;
         }
-        let text = format!(
-            "dataDir={}\nclientPort={}\n{}{}{}\n",
-            self.files.path().join("data").display(),
+        let data = self.files.path().join("data");
+        let mut text = zooid_config::with_setting(b"", "dataDir", Some(&data.to_string_lossy()));
+        let settings = format!(
+            "clientPort={}\n{}{}{}\n",
             self.port.number,
             lines(CLIENT_PORT_ONLY),
             lines(SERVER),
             self.settings
         );
+        text.extend(settings.bytes());
         let sources = ConfigSources {
-            text: Some(text.into_bytes()),
+            text: Some(text),
             ..ConfigSources::default()
         };
         let loaded = Config::load(sources).unwrap_or_else(|error| panic!("{error}"));

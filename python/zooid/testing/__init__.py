@@ -171,7 +171,11 @@ class Server:
             return
         config = self.directory / "zoo.cfg"
         lines = {"dataDir": self.directory / "data", "clientPort": self._port.number, **self._settings}
-        config.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
+        text = "".join(f"{key}={value}\n" for key, value in lines.items())
+        # The server reads ISO 8859-1, and any other character as the escapes of its UTF-16 units.
+        config.write_text(
+            "".join(c if c.isascii() else "\\u" + c.encode("utf-16-be").hex(" ", 2).replace(" ", "\\u") for c in text)
+        )
         log: IO[bytes]
         with open(self.directory / "server.log", "ab") as log:
             self._process = subprocess.Popen(

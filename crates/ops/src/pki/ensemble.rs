@@ -67,8 +67,8 @@ impl<'a> Ensemble<'a> {
             let port = CLIENT_PORT + self.port_offset(number);
             let tls = settings(port, &member.keys, authority);
             let text = format!(
-                "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\n{tls}{servers}",
-                data.display()
+                "tickTime=2000\ninitLimit=10\nsyncLimit=5\n{}{tls}{servers}",
+                setting_line("dataDir", &data.to_string_lossy())
             );
             let name = format!("{number}.cfg");
             self.directory.add(&name, text.as_bytes())?;
@@ -92,12 +92,19 @@ pub fn settings(port: u16, keys: &str, authority: &str) -> String {
 
 /// Like [`settings`], for a member whose `server.N` line has the port.
 pub fn store_settings(keys: &str, authority: &str) -> String {
+    let stores = |prefix| {
+        setting_line(&format!("{prefix}.keyStore.location"), keys)
+            + &setting_line(&format!("{prefix}.trustStore.location"), authority)
+    };
     format!(
-        "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
-         ssl.keyStore.location={keys}\n\
-         ssl.trustStore.location={authority}\n\
-         sslQuorum=true\n\
-         ssl.quorum.keyStore.location={keys}\n\
-         ssl.quorum.trustStore.location={authority}\n"
+        "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n{}sslQuorum=true\n{}",
+        stores("ssl"),
+        stores("ssl.quorum")
     )
+}
+
+/// Returns a line of `zoo.cfg`, with the escapes that its encoding needs.
+pub(crate) fn setting_line(key: &str, value: &str) -> String {
+    let line = zooid_config::with_setting(b"", key, Some(value));
+    String::from_utf8_lossy(&line).into_owned()
 }
