@@ -1,9 +1,12 @@
 //! Queries the system's name servers for SRV records, which `getaddrinfo` cannot do.
 
 use hickory_resolver::Resolver;
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{RData, Record};
+use hickory_resolver::system_conf::read_system_conf;
+use tokio::task::JoinSet;
 use zooid_proto::address;
 
 use crate::connect::is_dns_name;
@@ -11,14 +14,39 @@ use crate::connect::is_dns_name;
 /// Returns the targets of the first name in the search order that has SRV records, or the reason that there is none.
 pub(super) async fn servers(name: &str) -> Result<Vec<String>, String> {
     // A new resolver has no cached answer, and sees a changed `/etc/resolv.conf`.
-    let resolver = (Resolver::builder_tokio().and_then(|it| it.build()))
-        .map_err(|error| format!("cannot use /etc/resolv.conf: {error}"))?;
-    let lookup = resolver.srv_lookup(name).await;
-    let servers = targets(lookup.map_err(|error| describe(name, &error))?.answers());
+    let (config, options) = read_system_conf().map_err(unusable)?;
+    // Each name server has its own resolver. A shared one waits for a silent server until no time is left to repeat a
+    // truncated query over TCP.
+    let mut lookups = JoinSet::new();
+    for server in &config.name_servers {
+        let mut config = config.clone();
+        config.name_servers = vec![server.clone()];
+        let builder = Resolver::builder_with_config(config, TokioRuntimeProvider::default());
+        let resolver = builder
+            .with_options(options.clone())
+            .build()
+            .map_err(unusable)?;
+        let name = name.to_owned();
+        lookups.spawn(async move { resolver.srv_lookup(name).await });
+    }
+    let mut failure = NetError::NoConnections;
+    let servers = loop {
+        match lookups.join_next().await {
+            Some(Ok(Ok(lookup))) => break targets(lookup.answers()),
+            // An answer says more than another server's silence.
+            Some(Ok(Err(error))) if !matches!(failure, NetError::Dns(_)) => failure = error,
+            Some(_) => {}
+            None => return Err(describe(name, &failure)),
+        }
+    };
     match servers.is_empty() {
         true => Err(format!("{name} has no record with a valid host and port")),
         false => Ok(servers),
     }
+}
+
+fn unusable(error: impl std::fmt::Display) -> String {
+    format!("cannot use /etc/resolv.conf: {error}")
 }
 
 fn describe(name: &str, error: &NetError) -> String {
