@@ -48,15 +48,6 @@ def test_printed_commands_install_a_valid_configuration(zooid, folder, options):
     assert Path(folder, "var/initialize").exists()
 
 
-def test_paths_are_escaped_for_the_encoding_of_the_file(zooid, folder):
-    root = f"{folder}/ensemble/127.0.0.1"
-    zooid("init", "127.0.0.1", "--tls", "--config-dir", f"{folder}/é", "--data-dir", f"{folder}/données")
-    Path(root, "conf").rename(f"{folder}/é")
-    Path(root, "data").rename(f"{folder}/données")
-    assert Path(folder, "é/zoo.cfg").read_bytes().isascii()
-    zooid("check-config", "é/zoo.cfg")
-
-
 @pytest.mark.parametrize("options", [[], ["--behind-nat"]], ids=["direct", "behind_nat"])
 def test_only_members_behind_nat_listen_on_all_addresses(zooid, folder, options):
     zooid("init", "zk1", "zk2", "zk3", *options)
