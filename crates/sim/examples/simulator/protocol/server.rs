@@ -333,7 +333,13 @@ impl Step<'_> {
                 Some(sent) => self.answer(sent),
                 None => self.outputs.push(Output::Violates(Invariant::Ordered)),
             },
-            Effect::Remark { .. } | Effect::BroughtUp(_) => {}
+            // The model has no stored provenance, renewals or reports.
+            Effect::Remark { .. }
+            | Effect::BroughtUp(_)
+            | Effect::LearnerJoined { .. }
+            | Effect::RenewalRequested { .. }
+            | Effect::Renewed { .. }
+            | Effect::ProvenanceChanged { .. } => {}
             other => panic!("server has the unexpected effect {other:?}"),
         }
     }
