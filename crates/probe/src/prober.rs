@@ -135,9 +135,14 @@ impl Prober {
         self
     }
 
-    /// Replaces the TLS settings and credentials.
-    pub fn set_security(&mut self, security: Security) {
-        self.security = security;
+    /// Continues with the credentials of `other`, and keeps the timeout and the HTTP port. The addresses change too,
+    /// because a secret that is meant for TLS ports must not reach the plaintext ones.
+    pub fn switch_to(&mut self, other: Prober) {
+        *self = Prober {
+            admin_port: self.admin_port,
+            timeout: self.timeout,
+            ..other
+        };
     }
 
     /// Returns the TLS settings and credentials.

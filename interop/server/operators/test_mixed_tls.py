@@ -1,5 +1,6 @@
 """`--config` while a TLS port is added to one member after another."""
 
+import json
 import os
 import subprocess
 
@@ -18,7 +19,7 @@ pytestmark = pytest.mark.namespaces
 TLS_PORT = 2281
 
 
-def three_hosts(folder, without_tls=None, names=None, is_unified=False):
+def three_hosts(folder, without_tls=None, names=None, is_unified=False, settings=None):
     network.command("ip", "link", "set", "lo", "up")
     hosts = [network.address(sid) for sid in (1, 2, 3)]
     names = names or hosts
@@ -27,6 +28,7 @@ def three_hosts(folder, without_tls=None, names=None, is_unified=False):
     def setup(member):
         member.host = member.peer_host = hosts[member.sid - 1]
         member.port = 2181
+        member.settings |= settings or {}
         network.command("ip", "address", "replace", f"{member.host}/32", "dev", "lo")
         if member.sid != without_tls:
             separate = {"secureClientPort": TLS_PORT, "secureClientPortAddress": member.host}
@@ -65,6 +67,16 @@ def test_a_member_that_refuses_tls_is_not_retried_in_plaintext(folder):
         says(succeeds("admin", "list", "--config", local.config), f"skipped server.2 ({plain.host}:{TLS_PORT})")
         output = succeeds("admin", "list", "--config", plain.config)
         require("skipped" not in output, output)
+
+
+@zooid_only
+def test_top_sends_its_credential_to_other_hosts_only_over_tls(folder):
+    needs_login = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest"}
+    with three_hosts(folder, settings=needs_login) as ensemble:
+        local, *others = ensemble.members
+        top = json.loads(succeeds("top", "--once", "--json", "--interval", "100ms", "--config", local.config))
+        addresses = {member["id"]: member["address"] for member in top["members"] if not member.get("error")}
+        assert addresses == {1: f"{local.host}:2181"} | {it.sid: f"{it.host}:{TLS_PORT}" for it in others}
 
 
 @zooid_only

@@ -79,9 +79,9 @@ async fn discover(prober: &mut Prober, admin: Option<&Administrator>) -> Survey 
     if let Some(admin) = admin
         && print::needs_administrator(&survey)
         && let Ok(elevated) = admin.prober().await
-        && let Some(secret) = elevated.security().administrator()
+        && elevated.security().administrator().is_some()
     {
-        prober.set_security(prober.security().clone().with_administrator(secret.clone()));
+        prober.switch_to(elevated);
         return prober.collect(ProbeDepth::All).await;
     }
     survey
