@@ -360,11 +360,12 @@ mod tests {
     fn a_member_that_is_cut_off_knows_the_others_as_down_only_if_they_refuse_it_too() {
         let mut quorum = QuorumReport::default();
         quorum.members.insert(1, MemberReport::default());
-        let seen = |failure, error: &str| {
+        let seen = |failure, closed_ports: &[i64]| {
             let mut survey = survey(&[1], &quorum, failure);
             survey.members[0].own.as_mut().unwrap().wait = Some(Wait {
                 reason: WaitReason::Unreachable { has_data: true },
-                peers: [(2, error.to_owned()), (3, error.to_owned())].into(),
+                peers: [(2, String::new()), (3, String::new())].into(),
+                closed_ports: closed_ports.iter().copied().collect(),
                 config_file: None,
             });
             let roles = roles(&survey).join(" ");
@@ -372,12 +373,9 @@ mod tests {
             assert_eq!(admits_doubt, roles.contains("unknown"));
             roles
         };
-        assert_eq!(
-            seen(ProbeFailure::Refused, "Connection refused"),
-            "WAITING DOWN DOWN"
-        );
+        assert_eq!(seen(ProbeFailure::Refused, &[2, 3]), "WAITING DOWN DOWN");
         for failure in FAILURES {
-            assert_eq!(seen(failure, "timed out"), "WAITING unknown unknown");
+            assert_eq!(seen(failure, &[]), "WAITING unknown unknown");
         }
     }
 }

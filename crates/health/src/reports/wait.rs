@@ -1,6 +1,6 @@
 //! Decides why a member does not serve, and explains that with one next step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use zooid_zab::JoinFailure;
@@ -76,6 +76,9 @@ pub struct Wait {
     pub reason: WaitReason,
     /// The last connection error by server ID. It is empty if unknown.
     pub peers: BTreeMap<i64, String>,
+    /// The servers whose hosts refused the last connection.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub closed_ports: BTreeSet<i64>,
     /// The absolute path of its `zoo.cfg`, so that a command in the advice works in any directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_file: Option<String>,
@@ -124,6 +127,8 @@ pub struct WaitFacts {
     pub absent: BTreeMap<i64, String>,
     /// The other voters whose quorum port it has failed to reach.
     pub quorum_ports: BTreeMap<i64, String>,
+    /// See [`Wait::closed_ports`].
+    pub closed_ports: BTreeSet<i64>,
 }
 
 impl WaitFacts {
@@ -177,6 +182,7 @@ impl WaitFacts {
         Wait {
             reason,
             peers,
+            closed_ports: self.closed_ports,
             config_file: self.config_file,
         }
     }
@@ -196,14 +202,14 @@ impl Wait {
         Wait {
             reason,
             peers,
+            closed_ports: BTreeSet::new(),
             config_file: None,
         }
     }
 
     /// Whether this member has tried to reach `id`, and its connection was not refused.
     pub(crate) fn doubts_refusal_by(&self, id: i64) -> bool {
-        let error = self.peers.get(&id);
-        error.is_some_and(|it| !it.contains("Connection refused"))
+        self.peers.contains_key(&id) && !self.closed_ports.contains(&id)
     }
 
     /// Removes the addresses from the errors, and the path.

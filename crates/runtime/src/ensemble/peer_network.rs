@@ -178,7 +178,8 @@ impl PeerNetwork {
                         .await
                         .map_err(|why| DialError::Refused(format!("{address}: {why}")))
                 }
-                Err(why) => Err(DialError::NoAnswer(why)),
+                Err(error) if error.is_port_closed => Err(DialError::PortClosed(error.message)),
+                Err(error) => Err(DialError::NoAnswer(error.message)),
             };
             match reached {
                 Ok(wire) => self.start(wire, conn, port, |h| PeerEvent::Dialed(conn, h)),

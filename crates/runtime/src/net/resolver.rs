@@ -155,13 +155,12 @@ impl DnsResolver {
     }
 
     /// Connects to the first of `places` (`host:port`) that accepts, and returns which one it was.
-    /// Resolving and connecting have separate timeouts. The error lists each address and why it
-    /// failed.
+    /// Resolving and connecting have separate timeouts.
     pub async fn connect(
         self: Arc<Self>,
         places: Vec<String>,
         timeout: Duration,
-    ) -> Result<(TcpStream, String), String> {
+    ) -> Result<(TcpStream, String), ConnectError> {
         let connect = move |place: String| {
             let names = self.clone();
             async move { names.connect_to(place, timeout).await }
@@ -173,9 +172,9 @@ impl DnsResolver {
         &self,
         place: String,
         timeout: Duration,
-    ) -> Result<(TcpStream, String), String> {
+    ) -> Result<(TcpStream, String), ConnectError> {
         let Some((host, port)) = address::split(&place) else {
-            return Err(format!("{place}: expected HOST:PORT"));
+            return Err(format!("{place}: expected HOST:PORT").into());
         };
         let found = self.addresses(host, timeout).await;
         let mut found = found.map_err(|why| format!("{place}: {why}"))?;
@@ -194,8 +193,13 @@ impl DnsResolver {
                 let connecting = TcpStream::connect((target, port));
                 match tokio::time::timeout(timeout, connecting).await {
                     Ok(Ok(stream)) => Ok(stream),
-                    Ok(Err(error)) => Err(format!("{shown}: {error}")),
-                    Err(_) => Err(format!("{shown}: no answer in {} ms", timeout.as_millis())),
+                    Ok(Err(error)) => Err(ConnectError {
+                        message: format!("{shown}: {error}"),
+                        is_port_closed: error.kind() == io::ErrorKind::ConnectionRefused,
+                    }),
+                    Err(_) => {
+                        Err(format!("{shown}: no answer in {} ms", timeout.as_millis()).into())
+                    }
                 }
             }
         };
@@ -203,23 +207,45 @@ impl DnsResolver {
     }
 }
 
+/// Why none of a peer's addresses accepted a connection.
+#[derive(Debug)]
+pub struct ConnectError {
+    /// Each address, and why it failed.
+    pub message: String,
+    /// Whether one of the hosts is reachable, and refused the connection.
+    pub is_port_closed: bool,
+}
+
+impl From<String> for ConnectError {
+    fn from(message: String) -> ConnectError {
+        ConnectError {
+            message,
+            is_port_closed: false,
+        }
+    }
+}
+
 /// Returns the first successful attempt. Attempts are staggered: an unresponsive address delays the
 /// next only briefly, and after a success no further address is tried.
-async fn first_of<A, S, C>(all: Vec<A>, connect: impl Fn(A) -> C) -> Result<S, String>
+async fn first_of<A, S, C>(all: Vec<A>, connect: impl Fn(A) -> C) -> Result<S, ConnectError>
 where
     S: Send + 'static,
-    C: Future<Output = Result<S, String>> + Send + 'static,
+    C: Future<Output = Result<S, ConnectError>> + Send + 'static,
 {
-    let mut failures = Vec::new();
+    let (mut failures, mut is_port_closed) = (Vec::new(), false);
     let mut untried = all.into_iter();
     let mut trying = JoinSet::new();
     loop {
         if let Some(one) = untried.next() {
             trying.spawn(connect(one));
         } else if trying.is_empty() {
-            return Err(match failures.is_empty() {
+            let message = match failures.is_empty() {
                 true => "no address".to_owned(),
                 false => failures.join("; "),
+            };
+            return Err(ConnectError {
+                message,
+                is_port_closed,
             });
         }
         let pause = tokio::time::sleep(CONNECTION_ATTEMPT_DELAY);
@@ -229,7 +255,10 @@ where
         };
         match tried {
             Ok(Ok(success)) => return Ok(success),
-            Ok(Err(why)) => failures.push(why),
+            Ok(Err(error)) => {
+                is_port_closed |= error.is_port_closed;
+                failures.push(error.message);
+            }
             Err(error) => failures.push(error.to_string()),
         }
     }
@@ -244,10 +273,10 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
-    async fn answer(address: &'static str) -> Result<&'static str, String> {
+    async fn answer(address: &'static str) -> Result<&'static str, ConnectError> {
         match address {
             "silent" => std::future::pending().await,
-            "refused" => Err("refused".to_owned()),
+            "refused" => Err("refused".to_owned().into()),
             _ => Ok(address),
         }
     }
@@ -263,7 +292,7 @@ mod tests {
             (&[], Err("no address")),
         ] {
             let got = first_of(addresses.to_vec(), answer).await;
-            assert_eq!(got.as_ref().copied().map_err(String::as_str), reached);
+            assert_eq!(got.as_ref().copied().map_err(|it| &*it.message), reached);
         }
     }
 
@@ -287,7 +316,11 @@ mod tests {
         let lookup = |_| -> LookupFuture { Box::pin(async { Err(io::Error::other("unknown")) }) };
         let names = Arc::new(DnsResolver::new(lookup));
         let places = vec![format!("127.0.0.1:{port}"), "zk:1".to_owned()];
-        let why = names.connect(places, TIMEOUT).await.unwrap_err();
+        let unresolved = names.clone().connect(places[1..].to_vec(), TIMEOUT).await;
+        assert!(!unresolved.unwrap_err().is_port_closed);
+        let error = names.connect(places, TIMEOUT).await.unwrap_err();
+        assert!(error.is_port_closed);
+        let why = error.message;
         assert!(
             why.contains(&format!("127.0.0.1:{port}: Connection refused")),
             "{why}"

@@ -171,10 +171,12 @@ impl Outage {
                     let dial = dials
                         .get(&(id, Port::Quorum))
                         .filter(|it| it.wall_ms >= self.began_ms);
-                    let error = dial.and_then(|it| it.error.clone());
-                    facts.quorum_ports.extend(
-                        error.map(|(DialError::NoAnswer(why) | DialError::Refused(why))| (id, why)),
-                    );
+                    if let Some(error) = dial.and_then(|it| it.error.as_ref()) {
+                        facts.quorum_ports.insert(id, error.cause().to_owned());
+                        if let DialError::PortClosed(_) = error {
+                            facts.closed_ports.insert(id);
+                        }
+                    }
                     continue;
                 }
                 Some(Some(end_ms)) => *end_ms,
@@ -185,7 +187,11 @@ impl Outage {
                 .filter(|it| it.wall_ms + MAX_DIAL_AGE_MS >= contact_end_ms);
             let why = match dial.map(|DialResult { error, .. }| error.clone()) {
                 None => "no response".to_owned(),
-                Some(Some(DialError::NoAnswer(why) | DialError::Refused(why))) => why,
+                Some(Some(DialError::PortClosed(why))) => {
+                    facts.closed_ports.insert(id);
+                    why
+                }
+                Some(Some(error)) => error.cause().to_owned(),
                 Some(None) => SENDS_NO_VOTE.to_owned(),
             };
             facts.absent.insert(id, why);

@@ -76,14 +76,25 @@ pub enum PeerEvent {
 pub enum DialError {
     /// The peer is unreachable.
     NoAnswer(String),
+    /// The peer's host is reachable, but nothing listens on the port.
+    PortClosed(String),
     /// The peer is reachable, but the handshake failed.
     Refused(String),
+}
+
+impl DialError {
+    /// The address and the cause, without advice.
+    pub fn cause(&self) -> &str {
+        let (DialError::NoAnswer(why) | DialError::PortClosed(why) | DialError::Refused(why)) =
+            self;
+        why
+    }
 }
 
 impl fmt::Display for DialError {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            DialError::NoAnswer(why) => write!(
+            DialError::NoAnswer(why) | DialError::PortClosed(why) => write!(
                 to,
                 "{why}. Check that the server is running and that no firewall blocks the port"
             ),
