@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
-use zooid_proto::admin::BLOCKED;
+use zooid_model::api::ProblemCause;
 
 /// Why a request has failed.
 #[derive(Debug)]
@@ -15,8 +15,16 @@ pub(crate) enum Failure {
     Unavailable(String),
     /// The source rejects the request.
     Rejected(StatusCode, String),
+    /// The cursor belongs to another history than the member's.
+    Diverged(String),
     /// None of the addresses has the data API.
     NoApi(String),
+}
+
+/// Returns the `cause` of an error response or of an `end` event.
+pub(crate) fn problem_cause(problem: &Value) -> Option<ProblemCause> {
+    let stated = serde_json::from_value(problem["cause"].clone()).ok();
+    stated.or_else(|| crate::earlier_formats::problem_cause(problem["detail"].as_str()?))
 }
 
 /// An authenticated HTTP client for all members of the source.
@@ -74,14 +82,14 @@ impl ApiClient {
             }
             (None, _) => format!("HTTP status {status}"),
         };
-        // A block may expire, and says nothing about the ACL of a node.
-        match status.is_server_error()
-            || status == StatusCode::TOO_MANY_REQUESTS
-            || detail == BLOCKED
-        {
-            true => Err(Failure::Unavailable(detail)),
-            false => Err(Failure::Rejected(status, detail)),
-        }
+        let is_transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        Err(match problem_cause(&problem) {
+            // A block may expire, and says nothing about the ACL of a node.
+            Some(ProblemCause::Blocked) => Failure::Unavailable(detail),
+            Some(ProblemCause::Diverged) => Failure::Diverged(detail),
+            None if is_transient => Failure::Unavailable(detail),
+            None => Failure::Rejected(status, detail),
+        })
     }
 
     /// A server that does not know the route, such as a member under Apache ZooKeeper, says nothing about the node.

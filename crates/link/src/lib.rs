@@ -14,6 +14,7 @@ mod counters;
 pub mod coverage;
 mod difference;
 pub mod direct;
+mod earlier_formats;
 mod events;
 mod fence;
 mod fingerprints;

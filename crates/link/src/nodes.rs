@@ -379,7 +379,7 @@ impl SourceNodeClient {
             Err(Failure::Rejected(status, detail)) => {
                 Err(anyhow::Error::new(RequestRejected(status)).context(detail))
             }
-            Err(Failure::NoApi(reason)) => bail!("{server}: {reason}"),
+            Err(Failure::NoApi(reason) | Failure::Diverged(reason)) => bail!("{server}: {reason}"),
             Err(Failure::Unavailable(reason)) => {
                 tracing::debug!(reason, "source member unreachable");
                 *self.last_failure.lock().expect("no holder panics") =

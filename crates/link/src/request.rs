@@ -43,11 +43,9 @@ pub async fn get_json<T: DeserializeOwned>(
                 },
                 Err(error) => cause(&error),
             },
-            // During an upgrade, another member may have the route.
-            Err(Failure::Rejected(_, detail)) if detail.starts_with("unknown route") => {
-                format!("this member's release has no {route}: upgrade it")
+            Err(Failure::Rejected(_, detail) | Failure::Diverged(detail)) => {
+                bail!("{member}: {detail}")
             }
-            Err(Failure::Rejected(_, detail)) => bail!("{member}: {detail}"),
             Err(Failure::Unavailable(why) | Failure::NoApi(why)) => why,
         };
         failures.push(format!("{member}: {failure}"));

@@ -9,7 +9,7 @@ use reqwest::header::{ACCEPT, HeaderValue};
 use reqwest::{Client, Identity, Method, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::task::JoinHandle;
-use zooid_model::api::changes::NOT_IN_HISTORY;
+use zooid_model::api::ProblemCause;
 use zooid_proto::Secret;
 use zooid_proto::reserved::{ID, LINKS};
 
@@ -85,7 +85,7 @@ impl SourceEndpoints {
         {
             match stream.next().await {
                 Ok(_) => {}
-                Err(StreamEndReason::TooOld(reason)) => return Ok(reason.contains(NOT_IN_HISTORY)),
+                Err(StreamEndReason::TooOld(_)) => return Ok(stream.has_diverged),
                 Err(StreamEndReason::Away(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
                 Err(refused) => return Err(refused.into()),
             }
@@ -139,6 +139,8 @@ pub enum StreamEndReason {
 enum DisconnectReason {
     Unreachable(String),
     TooOld(String),
+    /// The cursor belongs to another history.
+    Diverged(String),
     Refused(String),
     /// The member belongs to another ensemble than the expected one.
     WrongEnsemble(String),
@@ -159,6 +161,8 @@ pub struct Stream {
     failed: usize,
     /// The reasons of this round's members that lack the changes, and since when every round has had one.
     too_old: Vec<String>,
+    /// Whether the first reason in `too_old` is a [`DisconnectReason::Diverged`].
+    has_diverged: bool,
     too_old_since: Option<Instant>,
     connection: Option<Connection>,
     /// A task, so that a slow connection attempt survives the cancellation of [`Stream::next`].
@@ -210,6 +214,7 @@ impl Stream {
             at: 0,
             failed: 0,
             too_old: Vec::new(),
+            has_diverged: false,
             too_old_since: None,
             connection: None,
             disconnect: None,
@@ -307,6 +312,7 @@ impl Stream {
                 (self.last_contact, self.outage_failures) = (Instant::now(), 0);
                 (self.failed, self.wrong_ensemble) = (0, 0);
                 self.too_old.clear();
+                self.has_diverged = false;
                 self.too_old_since = None;
             }
             if let Some(id) = heard.iter().rev().find_map(|event| event.id.as_ref()) {
@@ -341,6 +347,11 @@ impl Stream {
                 away = Some(format!("{member_url}: {reason}"));
             }
             DisconnectReason::TooOld(reason) => self.too_old.push(reason),
+            // One member may know of a rollback that the others report only as purged changes.
+            DisconnectReason::Diverged(reason) => {
+                self.too_old.insert(0, reason);
+                self.has_diverged = true;
+            }
             DisconnectReason::Unreachable(reason) => away = Some(format!("{member_url}: {reason}")),
         }
         self.at = (self.at + 1) % self.servers.len();
@@ -354,9 +365,6 @@ impl Stream {
                 let is_late =
                     since.elapsed() >= self.options.patience.min(UNREACHABLE_MEMBER_TIMEOUT);
                 if is_late || self.too_old.len() == self.servers.len() {
-                    // One member may know of a rollback that the others report only as purged changes.
-                    self.too_old
-                        .sort_by_key(|reason| !reason.contains(NOT_IN_HISTORY));
                     return Err(StreamEndReason::TooOld(self.too_old.swap_remove(0)));
                 }
             }
@@ -367,6 +375,7 @@ impl Stream {
             }
             (self.failed, self.wrong_ensemble) = (0, 0);
             self.too_old.clear();
+            self.has_diverged = false;
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
         let is_reported = self.outage_failures == 0
@@ -457,6 +466,7 @@ impl From<Failure> for DisconnectReason {
     fn from(failure: Failure) -> DisconnectReason {
         match failure {
             Failure::Unavailable(reason) => DisconnectReason::Unreachable(reason),
+            Failure::Diverged(reason) => DisconnectReason::Diverged(reason),
             Failure::Rejected(StatusCode::GONE, reason) => DisconnectReason::TooOld(reason),
             Failure::Rejected(_, reason) | Failure::NoApi(reason) => {
                 DisconnectReason::Refused(reason)
@@ -478,6 +488,9 @@ fn disconnect(data: &str) -> DisconnectReason {
     let value: Value = serde_json::from_str(data).unwrap_or_default();
     let reason = value["detail"].as_str().unwrap_or_default().to_owned();
     match value["tooOld"].as_bool() {
+        Some(true) if crate::http::problem_cause(&value) == Some(ProblemCause::Diverged) => {
+            DisconnectReason::Diverged(reason)
+        }
         Some(true) => DisconnectReason::TooOld(reason),
         _ => DisconnectReason::Unreachable(reason),
     }
@@ -693,6 +706,23 @@ mod tests {
                 "{ended}"
             );
             assert!(ended.to_string().ends_with(text), "{ended}");
+        }
+    }
+
+    #[tokio::test]
+    async fn one_member_that_reports_another_history_outweighs_purged_changes() {
+        let end = |fields| format!("event: end\ndata: {{{fields},\"tooOld\":true}}\n\n");
+        let purged = end(r#""detail":"purged""#);
+        for (fields, has_diverged) in [
+            (r#""detail":"restored","cause":"diverged""#, true),
+            (r#""detail":"0x5 is not in this server's history""#, true),
+            (r#""detail":"purged too""#, false),
+        ] {
+            let second = member(&[&[&end(fields)]]).await;
+            let mut stream = stream(vec![member(&[&[&purged]]).await, second], "0x5");
+            let ended = until_change(&mut stream).await.expect_err("it has none");
+            assert_eq!(stream.has_diverged, has_diverged, "{fields}");
+            assert_eq!(ended.to_string() != "purged", has_diverged, "{ended}");
         }
     }
 

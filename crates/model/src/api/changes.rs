@@ -3,14 +3,10 @@
 //! The server writes [`ChangeEvent`], [`StateEvent`] and [`Heartbeat`] with a faster encoder that is tested against these
 //! types.
 
-use super::common::{AclEntry, Encoding, Stat, is_false, present};
+use super::common::{AclEntry, Encoding, ProblemCause, Stat, is_false, present};
 use crate::id::HexId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-/// Part of the `detail` with which a server rejects a cursor from another history. Links look for this text, because
-/// released servers give no other sign of it.
-pub const NOT_IN_HISTORY: &str = "is not in this server's history";
 
 /// The kind of a change to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -182,6 +178,10 @@ pub struct StreamEnd {
     pub place: String,
     /// Whether this server no longer has the changes after the cursor.
     pub too_old: bool,
+    /// `diverged` if the cursor belongs to another history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub cause: Option<ProblemCause>,
     /// The transaction after which this server has all changes again.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

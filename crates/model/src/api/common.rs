@@ -36,6 +36,20 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub operation: Option<usize>,
+    /// Set for the errors without a `code` that a program may treat specially.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub cause: Option<ProblemCause>,
+}
+
+/// Distinguishes errors that share an HTTP status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum ProblemCause {
+    /// An administrator has blocked the caller, which says nothing about the node's ACL.
+    Blocked,
+    /// The cursor belongs to another history, such as one that a restore abandoned.
+    Diverged,
 }
 
 /// The metadata of a znode.

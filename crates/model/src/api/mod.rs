@@ -20,4 +20,4 @@ pub mod recipes;
 pub mod session_history;
 pub mod sessions;
 
-pub use common::{AclEntry, Encoding, Problem, RawJson, Stat, json_len};
+pub use common::{AclEntry, Encoding, Problem, ProblemCause, RawJson, Stat, json_len};

@@ -234,8 +234,8 @@ impl ApiState {
             .limits
             .blocks(&ids, self.server.clock.now())
         {
-            let why = zooid_proto::admin::BLOCKED;
-            return Err(Problem::new(StatusCode::FORBIDDEN, why));
+            let problem = Problem::new(StatusCode::FORBIDDEN, zooid_proto::admin::BLOCKED);
+            return Err(problem.with_cause(Some(zooid_model::api::ProblemCause::Blocked)));
         }
         let has = |scheme: &str| ids.iter().any(|id| id.scheme() == scheme);
         if self.server.config().api_requires_certificate() && !has("x509") {

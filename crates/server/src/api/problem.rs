@@ -15,6 +15,7 @@ pub(crate) struct Problem {
     code: Option<ErrorCode>,
     /// The operation of a multi that failed, counted from 1.
     operation: Option<usize>,
+    cause: Option<api::ProblemCause>,
 }
 
 impl Problem {
@@ -25,7 +26,12 @@ impl Problem {
             detail: detail.into(),
             code: None,
             operation: None,
+            cause: None,
         }
+    }
+
+    pub(crate) fn with_cause(self, cause: Option<api::ProblemCause>) -> Problem {
+        Problem { cause, ..self }
     }
 
     /// Attributes the error to an operation of a multi, counted from 1.
@@ -80,6 +86,7 @@ impl Problem {
             code: self.code.map(|code| code.name().to_owned()),
             number: self.code.map(ErrorCode::code),
             operation: self.operation,
+            cause: self.cause,
         }
     }
 }
@@ -155,6 +162,7 @@ impl From<ErrorCode> for Problem {
             detail: detail.to_owned(),
             code: Some(code),
             operation: None,
+            cause: None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Defines the errors that reject or end a stream.
 
 use std::fmt;
-use zooid_model::api::changes::NOT_IN_HISTORY;
+use zooid_model::api::ProblemCause;
 
 /// Why a reader receives no more changes.
 #[derive(Debug)]
@@ -29,6 +29,10 @@ impl StreamError {
     pub(super) fn is_permanent(&self) -> bool {
         matches!(self, StreamError::Missing { .. } | StreamError::Diverged(_))
     }
+
+    pub(super) fn cause(&self) -> Option<ProblemCause> {
+        matches!(self, StreamError::Diverged(_)).then_some(ProblemCause::Diverged)
+    }
 }
 
 impl fmt::Display for StreamError {
@@ -44,9 +48,10 @@ impl fmt::Display for StreamError {
                 write!(to, ": {ADVICE}")?;
                 next.map_or(Ok(()), |next| write!(to, "; the changes after {next:#x} are available"))
             }
+            // Links of the previous release recognise this text.
             StreamError::Diverged(zxid) => write!(
                 to,
-                "{zxid:#x} {NOT_IN_HISTORY}, which may have been restored or replaced: {ADVICE}"
+                "{zxid:#x} is not in this server's history, which may have been restored or replaced: {ADVICE}"
             ),
             StreamError::Replaced => to.write_str("the server's state was replaced during the read: retry"),
             StreamError::TooLarge => to.write_str(

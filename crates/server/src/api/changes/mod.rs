@@ -435,6 +435,6 @@ impl From<StreamError> for Problem {
             StreamError::TooLarge => StatusCode::NOT_IMPLEMENTED,
             StreamError::Replaced | StreamError::Failed(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Problem::new(status, error.to_string())
+        Problem::new(status, error.to_string()).with_cause(error.cause())
     }
 }

@@ -342,6 +342,7 @@ pub(super) fn end_event(error: &StreamError, cursor: &str) -> Bytes {
         detail: error.to_string(),
         place: cursor.to_owned(),
         too_old: error.is_permanent(),
+        cause: error.cause(),
         next: match error {
             StreamError::Missing { next, .. } => next.map(HexId),
             _ => None,
