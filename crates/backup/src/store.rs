@@ -15,14 +15,14 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
-use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
+use object_store::client::{HttpClient, HttpConnector, HttpError, ReqwestConnector};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
     Certificate, ClientConfigKey, ClientOptions, GetOptions, GetRange, MultipartId, ObjectStore,
-    ObjectStoreExt, PutPayload, RetryConfig,
+    ObjectStoreExt, PutPayload, RetryConfig, RetryError,
 };
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -677,7 +677,7 @@ fn to_io_error(error: object_store::Error) -> io::Error {
         object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
         object_store::Error::PermissionDenied { .. } => io::ErrorKind::PermissionDenied,
         object_store::Error::AlreadyExists { .. } => io::ErrorKind::AlreadyExists,
-        _ if is_forbidden(&error) => io::ErrorKind::PermissionDenied,
+        _ if response_status(&error) == Some(403) => io::ErrorKind::PermissionDenied,
         _ => io::ErrorKind::Other,
     };
     let message = cause(&error);
@@ -703,18 +703,24 @@ fn cause(error: &dyn Error) -> String {
 
 /// Returns whether a retry may succeed. The error code in the response decides, if there is one.
 fn is_transient(error: &object_store::Error) -> bool {
-    use object_store::Error::{Generic, JoinError};
     match xml_text(&root_message(error), "Code") {
         Some(code) => TRANSIENT_CODES.contains(&code),
-        // Without a code, these are mostly failures of the connection. A denied request is permanent.
-        None => matches!(error, Generic { .. } | JoinError { .. }) && !is_forbidden(error),
+        None => match response_status(error) {
+            Some(status) => matches!(status, 408 | 429 | 500..),
+            // A denied deletion has neither: S3 reports it for each key, in a successful response.
+            None => causes(error).any(|it| it.is::<HttpError>()),
+        },
     }
 }
 
-/// Returns whether the response had status 403. `object_store` does not classify the status of a failed listing, and
-/// its type for that error is private.
-fn is_forbidden(error: &object_store::Error) -> bool {
-    root_message(error).contains("status code: 403")
+/// Returns the HTTP status of the response that caused an error.
+fn response_status(error: &object_store::Error) -> Option<u16> {
+    let failure = causes(error).find_map(|it| it.downcast_ref::<RetryError>())?;
+    Some(failure.status()?.as_u16())
+}
+
+fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(error.source(), |&it| it.source())
 }
 
 /// Returns the message of the last error in the chain of sources.
@@ -759,6 +765,21 @@ mod tests {
             has_cause::<ChecksumRequired>(&error)
         });
         assert_eq!(is_demand, [true, false]);
+    }
+
+    #[test]
+    fn only_a_listed_code_or_a_failed_connection_is_retried() {
+        let generic = |source| object_store::Error::Generic {
+            store: "S3",
+            source,
+        };
+        let reset = io::Error::from(io::ErrorKind::ConnectionReset);
+        let reset = HttpError::new(object_store::client::HttpErrorKind::Interrupted, reset);
+        assert!(is_transient(&generic(reset.into())));
+        assert!(is_transient(&generic("<Code>SlowDown</Code>".into())));
+        assert!(!is_transient(&generic(
+            "DeleteObjects request failed for key a".into()
+        )));
     }
 
     #[test]
