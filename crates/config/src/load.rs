@@ -497,7 +497,6 @@ pub fn configured_membership(config: &Config) -> (Membership, MembershipChoice) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::SupportLevel;
     use crate::keys::table::KEYS;
 
     #[test]
@@ -535,10 +534,7 @@ mod tests {
         for values in [member, secured] {
             read.extend(values.read.borrow().iter().copied());
         }
-        for spec in KEYS
-            .iter()
-            .filter(|spec| spec.class == SupportLevel::Honoured)
-        {
+        for spec in KEYS.iter().filter(|spec| spec.class.has_effect()) {
             assert!(
                 read.contains(&spec.key),
                 "{} is marked as honoured, but is never read",

@@ -89,6 +89,15 @@ pub enum ValueType {
 pub enum SupportLevel {
     /// The key has the same effect as in Apache ZooKeeper.
     Honoured,
+    /// Only Zooid has the key, so a migration may add it.
+    Extension,
     /// The key is accepted but has no effect, for the given reason.
     NoEffect(&'static str),
+}
+
+impl SupportLevel {
+    /// Whether the server acts on the key.
+    pub fn has_effect(self) -> bool {
+        !matches!(self, SupportLevel::NoEffect(_))
+    }
 }

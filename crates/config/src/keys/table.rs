@@ -3,7 +3,6 @@
 //! Each entry gives the identifier, the `zoo.cfg` name, the accepted sources, the type, the
 //! default, the unit and bounds, the support in Zooid, and the description. The unit ends with
 //! `default: …` if the default is computed, and with `unset: …` if Zooid's default is not that column's.
-//! `Only in Zooid` in a description marks a key that a migration may add.
 
 pub(crate) use crate::keys::KeySpec;
 use crate::keys::SettingScope::*;
@@ -64,7 +63,7 @@ keys! {
         TickTime, "tickTime", File, Int, "3000", "ms, at least 1", Honoured, "Base time unit for session timeouts and for timeouts between members.";
         DatadirAutocreate, "datadir.autocreate", Property, Bool, "true", "", Honoured, "Creates missing data directories at startup. If false, a missing directory is an error.";
         DbAutocreate, "db.autocreate", Property, Bool, "true", "true, false, all-voters; unset: all-voters", Honoured, "Whether empty members found an ensemble without the file `initialize`: with a quorum (true), only with all voters, or never (false).";
-        AvailabilityZone, "availabilityZone", Property, Text, "", "", Honoured, "Availability zone that this server reports to ClickHouse; see [clickhouse.md](../guides/clickhouse.md). Only in Zooid.";
+        AvailabilityZone, "availabilityZone", Property, Text, "", "", Extension, "Availability zone that this server reports to ClickHouse; see [clickhouse.md](../guides/clickhouse.md).";
     }
     "Transaction log and snapshots" {
         PreAllocSize, "preAllocSize", Property, DecimalLong, "65536", "KiB; 0 or less: off", Honoured, "Block size in which transaction log files are preallocated.";
@@ -86,7 +85,7 @@ keys! {
         CommitLogCount, "commitLogCount", Property, DecimalInt, "500", "proposals, at least 500; unset: 100000", Honoured, "Maximum lag, in committed proposals, from which a member catches up without a snapshot. Up to 32 MiB of proposals are cached in memory, and the rest are read from the log.";
         SnapshotSizeFactor, "snapshotSizeFactor", Property, Double, "0.33", "0 to 1; 0: no limit; negative: off; unset: 0.33, but never below commitLogCount", Honoured, "Maximum lag, as a fraction of the snapshot size, from which a member catches up from the on-disk log. Zooid compares transaction and node counts; Apache ZooKeeper compares file sizes.";
         AllowDiscontinuousProposals, "test.allowDiscontinuousProposals", Property, Bool, "false", "", NoEffect("a gap in the log is never accepted"), "Disables the check that zxids are consecutive. For tests.";
-        DirectLogWrites, "directLogWrites", Property, Bool, "true", "", Honoured, "Writes the log with `O_DIRECT` and `O_DSYNC` on ext4 and XFS. With `false`, uses the page cache and `fdatasync`. Both are durable. Only in Zooid.";
+        DirectLogWrites, "directLogWrites", Property, Bool, "true", "", Extension, "Writes the log with `O_DIRECT` and `O_DSYNC` on ext4 and XFS. With `false`, uses the page cache and `fdatasync`. Both are durable.";
     }
     "Sessions and client connections" {
         MinSessionTimeout, "minSessionTimeout", File, Int, "-1", "ms; -1: 2 ticks", Honoured, "Minimum negotiated session timeout.";
@@ -124,8 +123,8 @@ keys! {
         ContainerMaxPerMinute, "znode.container.maxPerMinute", CommandLine, Int, "10000", "nodes a minute", Honoured, "Maximum deletion rate of container and TTL nodes.";
         ContainerMaxNeverUsed, "znode.container.maxNeverUsedIntervalMs", CommandLine, Long, "0", "ms; 0: never", Honoured, "Time after which a container node that never had a child is deleted.";
         EnforceQuota, "enforceQuota", Property, Bool, "false", "", Honoured, "Rejects writes that exceed a hard quota.";
-        MaxTreeBytes, "maxTreeBytes", Property, DecimalLong, "", "bytes, at least 1048576; 0: no limit; default: 85% of the memory less 48 MiB, but at least half", Honoured, "Memory for nodes, ACLs and sessions. When no quorum has room, writes that add data fail with error -125. Only in Zooid.";
-        MaxIdentities, "maxIdentities", Property, StrictInt, "256", "identities, at least 16", Honoured, "Maximum number of identities per connection. Their names may total 4 KiB times this number. Only in Zooid.";
+        MaxTreeBytes, "maxTreeBytes", Property, DecimalLong, "", "bytes, at least 1048576; 0: no limit; default: 85% of the memory less 48 MiB, but at least half", Extension, "Memory for nodes, ACLs and sessions. When no quorum has room, writes that add data fail with error -125.";
+        MaxIdentities, "maxIdentities", Property, StrictInt, "256", "identities, at least 16", Extension, "Maximum number of identities per connection. Their names may total 4 KiB times this number.";
     }
     "Request pipeline and throttling" {
         GlobalOutstandingLimit, "globalOutstandingLimit", Property, Int, "1000", "requests", Honoured, "Maximum number of requests in flight. Above it, the server stops reading from connections.";
@@ -184,9 +183,9 @@ keys! {
         ReadOnlyMode, "readonlymode.enabled", CommandLine, OnlyIf("true"), "false", "", Honoured, "Lets a member without a quorum serve reads. Also enables the four-letter word `isro`.";
     }
     "Election, leader and learner" {
-        FastFailover, "fastFailover", Property, Bool, "true", "", Honoured, "Detects a failed leader in less than a second, and keeps client connections across elections; see [availability.md](availability.md). If false, the member behaves like Apache ZooKeeper. Only in Zooid.";
-        FailureTimeout, "failureTimeoutMs", Property, StrictInt, "500", "ms, at least 500", Honoured, "Silence after which a member suspects another, if fastFailover is on. Raise it where pauses of the leader are common and should cause no election. The longest value among two members applies, up to syncLimit. Only in Zooid.";
-        LinearizableReads, "linearizableReads", Property, Bool, "false", "", Honoured, "Confirms every read on this member with a quorum, as if `sync` preceded it. Each read then costs a round trip. Requires fastFailover. Only in Zooid.";
+        FastFailover, "fastFailover", Property, Bool, "true", "", Extension, "Detects a failed leader in less than a second, and keeps client connections across elections; see [availability.md](availability.md). If false, the member behaves like Apache ZooKeeper.";
+        FailureTimeout, "failureTimeoutMs", Property, StrictInt, "500", "ms, at least 500", Extension, "Silence after which a member suspects another, if fastFailover is on. Raise it where pauses of the leader are common and should cause no election. The longest value among two members applies, up to syncLimit.";
+        LinearizableReads, "linearizableReads", Property, Bool, "false", "", Extension, "Confirms every read on this member with a quorum, as if `sync` preceded it. Each read then costs a round trip. Requires fastFailover.";
         MinNotificationInterval, "fastleader.minNotificationInterval", Property, Int, "200", "ms", Honoured, "Initial timeout for election notifications.";
         MaxNotificationInterval, "fastleader.maxNotificationInterval", Property, Int, "60000", "ms", Honoured, "Maximum timeout for election notifications.";
         MaxTimeToWaitForEpoch, "leader.maxTimeToWaitForEpoch", Property, Int, "-1", "ms; -1: initLimit", NoEffect(EARLY_STEP_DOWN), "Time after which a leader steps down if its voters are still in an election.";
@@ -202,8 +201,8 @@ keys! {
         FollowerNodelay, "follower.nodelay", CommandLine, OnlyIf("true"), "true", "", NoEffect("small packets are always sent at once"), "TCP_NODELAY on the learner's side.";
         ForceSnapshotSync, "forceSnapshotSync", Property, Bool, "false", "", Honoured, "Always synchronises members with a snapshot.";
         InitialZxid, "testingonly.initialZxid", Property, DecimalLong, "", "", Honoured, "For tests of the zxid rollover: each epoch that this member leads ends as early as if its counter had started at this value. The zxids still start at 1.";
-        ConditionalCommit, "conditionalCommit", Property, Bool, "true", "", Honoured, "While this member leads, lets a follower apply a write as soon as both have logged it. If false, a write through a follower takes one more round trip, and reads without `sync` are as fresh as on Apache ZooKeeper. Only in Zooid.";
-        LeaderPriority, "leaderPriority", Property, StrictInt, "0", "0 or more", Honoured, "The leader hands over to a voter with a higher value, once that has been healthy for 30 s. Requires fastFailover. Only in Zooid.";
+        ConditionalCommit, "conditionalCommit", Property, Bool, "true", "", Extension, "While this member leads, lets a follower apply a write as soon as both have logged it. If false, a write through a follower takes one more round trip, and reads without `sync` are as fresh as on Apache ZooKeeper.";
+        LeaderPriority, "leaderPriority", Property, StrictInt, "0", "0 or more", Extension, "The leader hands over to a voter with a higher value, once that has been healthy for 30 s. Requires fastFailover.";
     }
     "Observers" {
         SyncEnabled, "syncEnabled", File, Bool, "true", "", Honoured, "Makes an observer write its log and snapshots to disk. Otherwise it stores only the last snapshot that it received, and fetches the rest after a restart.";
@@ -234,8 +233,8 @@ keys! {
         EnsembleAuthName, "ensembleAuthName", Property, List, "", "default: every name", Honoured, "Names that the `ensemble` scheme accepts. A client that presents another name is disconnected, so that it tries another server.";
         UseXForwardedFor, "IPAuthenticationProvider.usexforwardedfor", Property, Bool, "false", "", Honoured, "Makes the admin server read the client address from the X-Forwarded-For header.";
         SaslServerConfig, "sasl.serverconfig", Property, Text, "Server", "", Honoured, "JAAS section that authenticates clients. If this is set, the section must exist.";
-        SaslPasswordFile, "sasl.passwordFile", Property, Path, "", "", Honoured, "File of SASL users and password hashes, which `zooid passwd FILE` edits. Only in Zooid.";
-        SaslKeytab, "sasl.keytab", Property, Path, "", "", Honoured, "Keytab for authenticating Kerberos clients, unless a JAAS file specifies one. Only in Zooid.";
+        SaslPasswordFile, "sasl.passwordFile", Property, Path, "", "", Extension, "File of SASL users and password hashes, which `zooid passwd FILE` edits.";
+        SaslKeytab, "sasl.keytab", Property, Path, "", "", Extension, "Keytab for authenticating Kerberos clients, unless a JAAS file specifies one.";
         SaslPrincipal, "sasl.principal", Property, Text, "", "as in zookeeper/host@REALM", Honoured, "This server's principal in the keytab.";
         LoginConfig, "java.security.auth.login.config", CommandLine, Path, "", "", Honoured, "JAAS file. Setting it enables SASL.";
         KerberosConfig, "java.security.krb5.conf", CommandLine, Path, "", "", Honoured, "Kerberos configuration file, unless `KRB5_CONFIG` is set.";
@@ -247,8 +246,8 @@ keys! {
         Kinit, "kinit", Property, Path, "/usr/bin/kinit", "", NoEffect(KERBEROS), "Command that renews tickets.";
         ServerRealm, "zookeeper.server.realm", CommandLine, Text, "", "", Honoured, "Realm of the other members, unless quorum.auth.kerberos.servicePrincipal includes one. Defaults to this member's realm.";
         KerberosShutdownTimeout, "kerberos.shutdownTimeoutMs", Property, Text, "", "ms", NoEffect(KERBEROS), "Shutdown timeout of the thread that renews tickets.";
-        Administrators, "administrators", Property, Text, "", "NAME:HASH,...; HASH is the SHA-256 of the secret, in hexadecimal", Honoured, "Administrators in addition to those of zooid admin add. Only in Zooid.";
-        SecretPasswords, "session.secretPasswords", Property, Bool, "", "default: true on a secured ensemble", Honoured, "Derives the passwords of new sessions from a replicated secret, so that no client can take over another's session; see [Session passwords](security.md#session-passwords). Only in Zooid.";
+        Administrators, "administrators", Property, Text, "", "NAME:HASH,...; HASH is the SHA-256 of the secret, in hexadecimal", Extension, "Administrators in addition to those of zooid admin add.";
+        SecretPasswords, "session.secretPasswords", Property, Bool, "", "default: true on a secured ensemble", Extension, "Derives the passwords of new sessions from a replicated secret, so that no client can take over another's session; see [Session passwords](security.md#session-passwords).";
     }
     "SASL between members" {
         QuorumSaslEnable, "quorum.auth.enableSasl", File, Bool, "false", "", Honoured, "Enables SASL authentication between members. The JAAS file lists the accepted credentials.";
@@ -279,8 +278,8 @@ keys! {
         SslClientHostnameVerification, "ssl.[quorum.]clientHostnameVerification", Property, Bool, "", "default: true between members only", Honoured, "Verifies the hostname of a connecting peer.";
         SslAllowReverseDnsLookup, "ssl.[quorum.]allowReverseDnsLookup", Property, Bool, "", "default: true between members only", NoEffect("Zooid only resolves configured names, because the owner of an address controls its reverse DNS"), "Allows reverse DNS lookups during hostname verification.";
         SslCrl, "ssl.[quorum.]crl", Property, Bool, "false", "", Honoured, "Enables certificate revocation checks. Requires crl.files.";
-        SslCrlFiles, "ssl.[quorum.]crl.files", Property, List, "", "PEM or DER", Honoured, "Certificate revocation list (CRL) files. Revoked certificates are rejected. Only in Zooid.";
-        SslCommonNames, "ssl.[quorum.]commonNames", Property, Bool, "false", "", Honoured, "Falls back to the common name if a certificate has no subject alternative names. Only in Zooid; Apache ZooKeeper always falls back.";
+        SslCrlFiles, "ssl.[quorum.]crl.files", Property, List, "", "PEM or DER", Extension, "Certificate revocation list (CRL) files. Revoked certificates are rejected.";
+        SslCommonNames, "ssl.[quorum.]commonNames", Property, Bool, "false", "", Extension, "Falls back to the common name if a certificate has no subject alternative names. Apache ZooKeeper always falls back.";
         SslOcsp, "ssl.[quorum.]ocsp", Property, Bool, "false", "", Honoured, "OCSP is not implemented, so `true` prevents startup. Use crl.files.";
         SslHandshakeDetectionTimeout, "ssl.[quorum.]handshakeDetectionTimeoutMillis", Property, Int, "5000", "ms", Honoured, "Time to wait for a member's first bytes when TLS and plaintext share a port. The key without `quorum.` has no effect, as in Apache ZooKeeper.";
         SslContextSupplier, "ssl.[quorum.]context.supplier.class", Property, JavaClass, "", "", Honoured, "Java class that supplies the TLS context. Zooid cannot load it, so setting it prevents startup.";
@@ -312,16 +311,16 @@ keys! {
         AdminSnapshotEnabled, "admin.snapshot.enabled", Property, Bool, "true", "", Honoured, "Enables the `snapshot` command.";
         AdminRestoreEnabled, "admin.restore.enabled", Property, Bool, "true", "", Honoured, "Enables the `restore` command.";
         AdminRateLimiterInterval, "admin.rateLimiterIntervalInMS", Property, StrictInt, "300000", "ms", Honoured, "Minimum interval between restores. The interval between snapshots is a thousandth of it, as in Apache ZooKeeper 3.9.5.";
-        ApiAccess, "api.access", Property, Text, "local", "local, all or none; unset: local, and administrators from any host; others need a certificate if all clients do", Honoured, "Which clients may use the data API under `/v1`: local clients, all clients or none; see [api.md](api.md). Only in Zooid.";
-        AdminHostNames, "admin.hostNames", Property, List, "", "", Honoured, "Additional host names at which browsers may use the console and the data API, such as that of an Ingress; see [console.md](../guides/console.md). Only in Zooid.";
+        ApiAccess, "api.access", Property, Text, "local", "local, all or none; unset: local, and administrators from any host; others need a certificate if all clients do", Extension, "Which clients may use the data API under `/v1`: local clients, all clients or none; see [api.md](api.md).";
+        AdminHostNames, "admin.hostNames", Property, List, "", "", Extension, "Additional host names at which browsers may use the console and the data API, such as that of an Ingress; see [console.md](../guides/console.md).";
     }
     "Metrics" {
         MetricsProvider, "metricsProvider.className", File, JavaClass, "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider", "the default, the Prometheus or the null provider", Honoured, "Metrics provider, in addition to the admin server's `/metrics`. The Prometheus provider opens its own port and changes the names in `mntr`. The null provider removes the metrics from `mntr`, and disables per-path, per-client and per-stage measurements.";
         MetricsHttpHost, "metricsProvider.httpHost", File, Host, "0.0.0.0", "", Honoured, "Address of the Prometheus provider.";
         MetricsHttpPort, "metricsProvider.httpPort", File, Int, "7000", "0 to 65535", Honoured, "Port of the Prometheus provider.";
         MetricsExportJvmInfo, "metricsProvider.exportJvmInfo", File, Bool, "true", "", Honoured, "Exports process metrics, including under their JVM names.";
-        MetricsTotalNames, "metricsProvider.totalNames", File, Bool, "false", "", Honoured, "Uses the metric names of 3.10, in which counters end in `_total`. Only in Zooid.";
-        MetricsHottest, "metricsProvider.hottest", File, Int, "10", "0 to 64; 0: none is counted; unset: 10, but the lists are empty if clients must authenticate", Honoured, "Number of entries in the lists of busiest paths, busiest clients and sessions with the most watches. Only in Zooid.";
+        MetricsTotalNames, "metricsProvider.totalNames", File, Bool, "false", "", Extension, "Uses the metric names of 3.10, in which counters end in `_total`.";
+        MetricsHottest, "metricsProvider.hottest", File, Int, "10", "0 to 64; 0: none is counted; unset: 10, but the lists are empty if clients must authenticate", Extension, "Number of entries in the lists of busiest paths, busiest clients and sessions with the most watches.";
         MetricsNumWorkerThreads, "metricsProvider.numWorkerThreads", File, Int, "1", "", NoEffect(THREADS), "Number of exporter threads.";
         MetricsMaxQueueSize, "metricsProvider.maxQueueSize", File, Int, "1000000", "", NoEffect("metrics are counted where they happen, without a queue"), "Queue size of the exporter.";
         MetricsWorkerShutdownTimeout, "metricsProvider.workerShutdownTimeoutMs", File, Long, "1000", "ms", NoEffect(THREADS), "Shutdown timeout of the exporter threads.";
@@ -336,11 +335,11 @@ keys! {
         MetricsHttpsPort, "metricsProvider.httpsPort", Property, StrictInt, "-1", "0 to 65535; -1: off", Honoured, "HTTPS port of the Prometheus provider. With it, plaintext is served only if httpPort is set, which may be the same port. Since ZooKeeper 3.10, which reads this key and the following ones only from the file.";
         MetricsKeyStoreLocation, "metricsProvider.ssl.keyStore.location", Property, Path, "", "", Honoured, "Key store of the HTTPS port.";
         MetricsKeyStorePassword, "metricsProvider.ssl.keyStore.password", Property, Text, "", "", Honoured, "Password of that key store.";
-        MetricsKeyStorePasswordPath, "metricsProvider.ssl.keyStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
+        MetricsKeyStorePasswordPath, "metricsProvider.ssl.keyStore.passwordPath", Property, Path, "", "", Extension, "File that contains its password.";
         MetricsKeyStoreType, "metricsProvider.ssl.keyStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that key store.";
         MetricsTrustStoreLocation, "metricsProvider.ssl.trustStore.location", Property, Path, "", "", Honoured, "Trust store for the certificates of scrapers.";
         MetricsTrustStorePassword, "metricsProvider.ssl.trustStore.password", Property, Text, "", "", Honoured, "Password of that trust store.";
-        MetricsTrustStorePasswordPath, "metricsProvider.ssl.trustStore.passwordPath", Property, Path, "", "", Honoured, "File that contains its password. Only in Zooid.";
+        MetricsTrustStorePasswordPath, "metricsProvider.ssl.trustStore.passwordPath", Property, Path, "", "", Extension, "File that contains its password.";
         MetricsTrustStoreType, "metricsProvider.ssl.trustStore.type", Property, Text, "", "JKS, PEM, PKCS12", Honoured, "Type of that trust store.";
         MetricsNeedClientAuth, "metricsProvider.ssl.need.client.auth", Property, Bool, "true", "", Honoured, "Requires a client certificate.";
         MetricsWantClientAuth, "metricsProvider.ssl.want.client.auth", Property, Bool, "true", "", Honoured, "Requests a client certificate that is not required, if there is a trust store.";
@@ -368,7 +367,7 @@ keys! {
         AuditWhenFull, "audit.whenFull", Property, Text, "lose", "lose or refuse", Honoured, "Behaviour while the audit log's disk is full or too slow: drop and count records (`lose`), or reject writes (`refuse`).";
         LogLevel, "log.level", Property, Text, "", "error, warn, info, debug or trace; default: info", Honoured, "Level of the server log. `--log` and `ZOOID_LOG` take precedence.";
         LogFormat, "log.format", Property, Text, "text", "text, json or java", Honoured, "Format of the server log. With `java`, lines have Apache ZooKeeper's prefix.";
-        SlowRequest, "request.warningthresholdms", Property, Long, "1000", "ms; 0 or less: off", Honoured, "Requests that take longer than this are logged with their path, client and latency breakdown. Only in Zooid.";
+        SlowRequest, "request.warningthresholdms", Property, Long, "1000", "ms; 0 or less: off", Extension, "Requests that take longer than this are logged with their path, client and latency breakdown.";
         MessageTrackerEnabled, "messageTracker.Enabled", Property, Bool, "false", "", NoEffect("packets between members are not kept"), "Records recent packets between members for diagnosis.";
         MessageTrackerBufferSize, "messageTracker.BufferSize", Property, Int, "10", "packets", NoEffect("packets between members are not kept"), "Number of packets recorded.";
         JvmPauseMonitor, "jvm.pause.monitor", File, Bool, "false", "", NoEffect(JVM), "Enables the JVM pause monitor.";

@@ -1,8 +1,8 @@
 //! Collects `-D` options from the command line and from JVM option variables.
 
+use crate::keys::SettingScope;
 use crate::keys::lookup;
 use crate::keys::table::Key;
-use crate::keys::{SettingScope, SupportLevel};
 use crate::os;
 use crate::parsing::values::PropertyValue;
 use crate::parsing::values::Values;
@@ -141,7 +141,7 @@ pub(crate) fn check_other_variables(v: &mut Values, env: &[(String, String)]) {
             };
             let (name, _) = split_definition(definition).unwrap_or_default();
             let spec = lookup::find(name.strip_prefix("zookeeper.").unwrap_or(name));
-            let Some(spec) = spec.filter(|spec| spec.class == SupportLevel::Honoured) else {
+            let Some(spec) = spec.filter(|spec| spec.class.has_effect()) else {
                 continue;
             };
             // A name such as `server.port` belongs to another program.

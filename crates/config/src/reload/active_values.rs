@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::keys::SupportLevel;
 use crate::keys::lookup;
 use crate::keys::secrets;
 use crate::keys::table::Key;
@@ -157,7 +156,7 @@ impl ActiveValues {
         let (mut merged, mut changes) = (self.values.clone(), Vec::new());
         for (key, name) in differences(&self.values, &new) {
             // Zooid accepts some keys of Apache ZooKeeper without using them, so a change of those is not reported.
-            let has_effect = key.spec().class == SupportLevel::Honoured;
+            let has_effect = key.spec().class.has_effect();
             // These values change with the membership, through `reconfig`. A reload neither takes them nor asks for a restart.
             let is_from_membership = is_implied(&self.values, key, name)
                 || is_implied(&new, key, name)

@@ -157,7 +157,7 @@ impl JavaSettings {
         };
         // A reconfiguration moves a client port into the member's line, so only two values can differ.
         let is_moved = is_client_endpoint(spec.key) && old.zip(new).is_none();
-        if is_same || spec.class != SupportLevel::Honoured || is_membership(spec.key) || is_moved {
+        if is_same || !spec.class.has_effect() || is_membership(spec.key) || is_moved {
             return None;
         }
         let is_critical = affects_data_or_access(spec);
@@ -364,7 +364,7 @@ fn secures_metrics(spec: &KeySpec) -> bool {
 /// Keys that only Zooid has, or that its own checks advise to set for a migration.
 fn may_be_added(key: Key) -> bool {
     use Key::*;
-    key.spec().doc.contains("Only in Zooid")
+    key.spec().class == SupportLevel::Extension
         || matches!(
             key,
             SaslPrincipal

@@ -151,7 +151,7 @@ pub fn render_markdown() -> String {
 
     let effective: Vec<&KeySpec> = KEYS
         .iter()
-        .filter(|spec| spec.class == SupportLevel::Honoured && !UNSUPPORTED.contains(&spec.key))
+        .filter(|spec| spec.class.has_effect() && !UNSUPPORTED.contains(&spec.key))
         .collect();
     for specs in effective.chunk_by(|a, b| a.section == b.section) {
         write_section(&mut page, specs[0].section, specs);
@@ -178,6 +178,9 @@ fn write_section(page: &mut String, title: &str, specs: &[&KeySpec]) {
     for spec in specs {
         let cells = [names_cell(spec), default_cell(spec), values_cell(spec)].join(" | ");
         let _ = write!(page, "| {cells} | {}", spec.doc);
+        if spec.class == SupportLevel::Extension {
+            page.push_str(" Only in Zooid.");
+        }
         if is_reloadable(spec.key) {
             page.push_str(" *Reloadable.*");
         }
