@@ -159,7 +159,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of data in memory."
           runbook_url: docs/reference/alerts.md#zookeepertreeislarge
 
-      # Apache ZooKeeper and Zooid before 0.1.4 report only the sum of the quotas below each top-level node.
+      # Apache ZooKeeper reports only the sum of the quotas below each top-level node.
       - alert: ZooKeeperQuotaNearlyUsed
         expr: |
           label_replace(subtree_quota_used_ratio{job="zookeeper"} > 0.9, "key", "$1", "path", "/(.*)")

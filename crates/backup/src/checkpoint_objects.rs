@@ -11,9 +11,8 @@ use std::task::{Context, Poll, Waker};
 
 use crate::bucket_url::NameRange;
 use crate::checkpoint::{CheckpointDetails, StoredCheckpoint};
-use crate::checkpoint_store::{
-    CheckpointObjects, DIRECTORY_BITS, directory_of, format_2_dir, sequence,
-};
+use crate::checkpoint_requests::CheckpointObjects;
+use crate::checkpoint_store::{DIRECTORY_BITS, directory_of, format_2_dir, sequence};
 use crate::error::{BackupError, IoAction};
 use crate::location::Location;
 use crate::names::Timeline;

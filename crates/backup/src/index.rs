@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use crate::bucket_url::{NameRange, Visitor};
 use crate::catalog::{Catalog, TimelineEntry, partition_conflicts};
 use crate::checkpoint::StoredCheckpoint;
-use crate::checkpoint_store::mark_name;
+use crate::checkpoint_requests::mark_name;
 use crate::coverage::LogCoverage;
 use crate::error::BackupError;
 use crate::names::{ARCHIVE_DIR, BackupObject, BackupObjectKind, CHECKPOINT_OBJECT, Timeline};

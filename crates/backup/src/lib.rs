@@ -48,10 +48,12 @@ mod bucket_url;
 mod catalog;
 mod checkpoint;
 mod checkpoint_objects;
+mod checkpoint_requests;
 mod checkpoint_store;
 #[allow(missing_docs)]
 pub mod continuous;
 mod coverage;
+mod earlier_formats;
 mod error;
 mod history;
 mod index;

@@ -12,17 +12,19 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use zooid_model::id::{HexId, parse_hex, parse_id};
-use zooid_proto::zxid::{counter, epoch, make};
-use zooid_store::layout::{LOG, SNAPSHOT, zxid_of};
+use zooid_proto::zxid::{epoch, make};
+use zooid_store::layout::{SNAPSHOT, zxid_of};
 use zooid_store::tail::has_gap;
 use zooid_store::{AtomicFile, DataDirs, OsFileSystem, record};
 
+use crate::earlier_formats::restores::unrecorded_fork;
 use crate::error::{BackupError, IoAction};
 use crate::local_log;
 use crate::names::EpochHistory;
-use crate::restore_marker::{RENEWED_EPOCHS, restored_files};
+use crate::restore_marker::restored_files;
 
 pub use crate::local_log::TxnFingerprint;
+pub use crate::restore_marker::is_renewal;
 
 /// Name of the file in `dataDir` that can record forks outside the epoch history. Apache ZooKeeper ignores it.
 pub const LINEAGE: &str = "zooid-lineage";
@@ -138,7 +140,7 @@ impl Lineage {
         dirs: &DataDirs,
         mut history: zooid_proto::timeline::Timeline,
     ) -> Result<Lineage, BackupError> {
-        for fork in legacy_forks(dirs)? {
+        for fork in stored_forks(dirs)? {
             // Members that were restored separately each recorded their own fork, but the ensemble continued only that of its
             // first leader. So skip a fork whose abandoned range overlaps that of one in the epoch history.
             let overlaps = |(last_zxid, epoch)| {
@@ -272,18 +274,12 @@ impl Lineage {
     }
 }
 
-/// Returns whether the epoch jump between two zxids indicates a restore or recovery.
-///
-/// This is the only sign of a fork that is missing from the epoch history: one that came from a leader
-/// that kept no epoch history, such as Apache ZooKeeper, or that precedes the backup which was restored.
-pub fn is_renewal(before: i64, after: i64) -> bool {
-    epoch(after) - epoch(before) >= RENEWED_EPOCHS
-}
-
 /// Returns the completed forks that are known outside the epoch history: from the [`LINEAGE`] file and the restore marker.
-fn legacy_forks(dirs: &DataDirs) -> Result<Vec<TimelineFork>, BackupError> {
+fn stored_forks(dirs: &DataDirs) -> Result<Vec<TimelineFork>, BackupError> {
     let mut forks = recorded_forks(dirs)?;
-    forks.extend(restore_fork(dirs, &forks)?);
+    let epochs = Vec::from_iter(forks.iter().map(|fork| fork.epoch));
+    let unrecorded = unrecorded_fork(dirs, &epochs)?;
+    forks.extend(unrecorded.map(|(last_zxid, epoch)| TimelineFork { last_zxid, epoch }));
     if !forks.is_empty() {
         // A fork is recorded before its snapshot is written, and counts only from then on.
         let files = [dirs.snapshots(&OsFileSystem)?, dirs.logs(&OsFileSystem)?].concat();
@@ -316,31 +312,4 @@ fn recorded_forks(dirs: &DataDirs) -> Result<Vec<TimelineFork>, BackupError> {
         epoch: record.epoch,
     });
     Ok(forks.collect())
-}
-
-/// Derives the fork of a restore that recorded none, from the files that its marker lists. Returns `None` without a finished
-/// restore, if that restore began no new epoch, or if its fork is in `recorded`.
-fn restore_fork(
-    dirs: &DataDirs,
-    recorded: &[TimelineFork],
-) -> Result<Option<TimelineFork>, BackupError> {
-    let names = restored_files(dirs.data_dir());
-    let zxid = |name: &String| zxid_of(name, SNAPSHOT).or_else(|| zxid_of(name, LOG));
-    let mut zxids: Vec<i64> = names.iter().filter_map(zxid).collect();
-    zxids.sort_unstable();
-    // A restore writes the old state, and then a snapshot at the start of a much later epoch. So `resumed` is that snapshot, and
-    // `parent` is the zxid in the name of the newest file of the old state.
-    let [.., parent, resumed] = zxids[..] else {
-        return Ok(None);
-    };
-    let is_recorded = recorded.iter().any(|fork| fork.resumes_at() == resumed);
-    let is_fork = counter(resumed) == 0 && is_renewal(parent, resumed);
-    if is_recorded || !is_fork {
-        return Ok(None);
-    }
-    // The fork keeps the history through the last restored transaction. Once that log is purged, `parent` is a lower bound. That is
-    // safe: it only makes more zxids count as abandoned.
-    let last_zxid = local_log::last_before(dirs, resumed)?.map_or(parent, |last| last.max(parent));
-    let epoch = epoch(resumed);
-    Ok(Some(TimelineFork { last_zxid, epoch }))
 }

@@ -5,6 +5,7 @@
 use crate::names::Timeline;
 use serde::Deserialize;
 use std::path::Path;
+use zooid_proto::zxid::epoch;
 
 /// Name of the file that a restore writes to the data directory: a JSON object that records the
 /// source timeline.
@@ -13,6 +14,14 @@ pub const RESTORED: &str = "zooid-restored";
 /// Minimum number of epochs skipped when an ensemble restarts from old data. Each election consumes
 /// an epoch, and the old members may hold further elections before they are stopped.
 pub const RENEWED_EPOCHS: i64 = 0x1_0000;
+
+/// Returns whether the epoch jump between two zxids indicates a restore or recovery.
+///
+/// This is the only sign of a fork that is missing from the epoch history: one that came from a leader
+/// that kept no epoch history, such as Apache ZooKeeper, or that precedes the backup which was restored.
+pub fn is_renewal(before: i64, after: i64) -> bool {
+    epoch(after) - epoch(before) >= RENEWED_EPOCHS
+}
 
 /// Returns the timeline that a data directory was restored from. The original ensemble may still be
 /// running, so the restored data must never continue that timeline.

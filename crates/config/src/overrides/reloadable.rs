@@ -6,6 +6,7 @@ use std::path::Path;
 
 use crate::keys::lookup;
 use crate::keys::table::Key;
+use crate::overrides::earlier_formats::line_prefixes::without_prefix;
 use crate::overrides::misspelling::is_misspelt;
 use crate::parsing::rewrite::{natural_lines, with_setting};
 use crate::parsing::values::{Values, display_value};
@@ -17,9 +18,6 @@ pub const OVERRIDES_FILE: &str = "zooid.overrides.cfg";
 
 /// The file in `dataDir` with all users in force, once they differ from the operator's password file.
 pub const USERS_FILE: &str = "zooid.users";
-
-/// Stored files can have these before the line of a key.
-const EARLIER_PREFIXES: [&[u8]; 2] = [b"#format2 ", b"#format4 "];
 
 /// Whether a running server can change this key.
 ///
@@ -84,13 +82,7 @@ pub(crate) fn with_override(text: &[u8], key: &str, value: Option<&str>) -> Vec<
 /// Returns the content of [`OVERRIDES_FILE`] as lines of a configuration file, without the format prefixes.
 pub(crate) fn override_lines(text: &[u8]) -> Vec<u8> {
     let lines = natural_lines(without_bom(text)).into_iter();
-    let revealed = lines.map(|line| {
-        let mut prefixes = EARLIER_PREFIXES.into_iter();
-        prefixes
-            .find_map(|it| line.strip_prefix(it))
-            .unwrap_or(line)
-    });
-    Vec::from_iter(revealed).concat()
+    Vec::from_iter(lines.map(without_prefix)).concat()
 }
 
 /// Whether a value of `sasl.passwordFile` in the overrides is the server's own file. Its directory may have moved.

@@ -60,7 +60,7 @@ pub(crate) fn secrets_in(text: &[u8]) -> BTreeSet<(String, String)> {
     secrets.map(|entry| (entry.key, entry.value)).collect()
 }
 
-fn secrets_of(file: &Path) -> BTreeSet<(String, String)> {
+pub(crate) fn secrets_of(file: &Path) -> BTreeSet<(String, String)> {
     secrets_in(&fs::read(file).unwrap_or_default())
 }
 
@@ -71,16 +71,6 @@ pub(crate) fn restrict(file: &Path, denied: u32) -> io::Result<()> {
             fs::set_permissions(file, Permissions::from_mode(mode & !denied))
         }
         _ => Ok(()),
-    }
-}
-
-/// Makes the overrides private if they hold a hash. An existing file can be world-readable.
-pub(crate) fn restrict_overrides(config: &Config) {
-    let file = config.data_dir.join(OVERRIDES_FILE);
-    if !secrets_of(&file).is_empty()
-        && let Err(error) = restrict(&file, OTHERS)
-    {
-        tracing::warn!(file = %file.display(), %error, "cannot hide a password hash from other users");
     }
 }
 

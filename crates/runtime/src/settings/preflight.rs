@@ -6,7 +6,7 @@ use crate::settings::storage_options::{
     config_files, directories, is_declared_new, startup_options,
 };
 use crate::state::error::StartError;
-use crate::storage::nested_database;
+use crate::storage::{earlier_formats, nested_database};
 use zooid_config::Config;
 use zooid_node::startup::Redundancy;
 use zooid_store::{DataDirs, FileSystem, StoreError, epochs};
@@ -102,9 +102,7 @@ fn check_restore_finished(dirs: &DataDirs, files: &dyn FileSystem) -> Result<(),
     };
     let is_finished = match record["finished"].as_bool() {
         Some(is_finished) => is_finished,
-        // A marker without `finished` has `files` only if the restore succeeded. A server can have started on it even
-        // without `files`. A snapshot is taken as a sign that one has done so, and an upgrade must not stop it from starting.
-        None => record["files"].is_array() || !dirs.snapshots(files)?.is_empty(),
+        None => earlier_formats::is_restore_finished(&record, dirs, files)?,
     };
     if is_finished {
         return Ok(());

@@ -250,7 +250,7 @@ async fn run<A: Future>(
     admin_token::configure(&server);
     admin_token::publish(&server);
     tokio::spawn(admin_token::watch(Arc::downgrade(&server)));
-    crate::security::file_modes::restrict_overrides(&server.config());
+    crate::storage::earlier_formats::restrict_overrides(&server.config());
     let address = *server.client_address.read();
     tracing::info!(
         address = address.map(tracing::field::display),

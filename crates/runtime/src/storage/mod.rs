@@ -1,6 +1,7 @@
 //! Runs the threads that write, check and purge the data files, and keeps disk space free for them.
 
 pub mod disk;
+pub(crate) mod earlier_formats;
 pub(crate) mod nested_database;
 pub(crate) mod parallel_load;
 pub mod purge;

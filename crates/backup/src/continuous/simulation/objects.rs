@@ -2,7 +2,8 @@
 
 use super::world::StoredTimeline;
 use crate::checkpoint_objects::complete;
-use crate::checkpoint_store::{CheckpointObjects, CheckpointStore};
+use crate::checkpoint_requests::CheckpointObjects;
+use crate::checkpoint_store::CheckpointStore;
 use crate::error::BackupError;
 use crate::names::Timeline;
 

@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use zooid_sasl::Users;
 
 use crate::os;
-use crate::overrides::earlier_formats::{FileMarkers, convert_settings, convert_users};
+use crate::overrides::earlier_formats::policy_in_file::{
+    FileMarkers, convert_settings, convert_users,
+};
 use crate::overrides::edits_file::{self, EDITS_FILE};
 use crate::overrides::misspelling::is_misspelt;
 use crate::overrides::policy::{Policy, is_access_setting, is_replicated};

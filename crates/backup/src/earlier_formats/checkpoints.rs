@@ -4,8 +4,10 @@
 //! immutable. Each checkpoint of format 2 names the legacy objects that its writer has seen. Any other one was written
 //! later, and takes precedence. That orders the two formats without a clock.
 
-use super::{Checkpoint, CheckpointObjects, get_if_named, mark_name, none_if_refused};
 use crate::checkpoint::{LegacyState, StoredCheckpoint};
+use crate::checkpoint_requests::{
+    Checkpoint, CheckpointObjects, get_if_named, mark_name, none_if_refused,
+};
 use crate::error::BackupError;
 use crate::names::Timeline;
 
@@ -14,15 +16,15 @@ const FORMAT_1_DIR: &str = "checkpoints-1";
 pub(crate) const FORMAT_1_FLAG: &str = "immutable-1";
 
 /// The legacy checkpoints of a timeline.
-pub(super) struct Legacy {
+pub(crate) struct Legacy {
     /// The one that was written after those that the newest checkpoint of format 2 has seen.
-    pub(super) unseen: Option<Checkpoint>,
-    pub(super) mark: Option<Checkpoint>,
+    pub(crate) unseen: Option<Checkpoint>,
+    pub(crate) mark: Option<Checkpoint>,
     /// The objects that exist now.
-    pub(super) state: LegacyState,
+    pub(crate) state: LegacyState,
 }
 
-pub(super) async fn read(
+pub(crate) async fn read(
     objects: &impl CheckpointObjects,
     timeline: &Timeline,
     seen: &LegacyState,

@@ -14,14 +14,16 @@
 //! `archive-1` is the directory with the snapshots, the log segments and `mark`. Formats 1 and 2 and the flag are outside it,
 //! so credentials that are limited to it can access only `mark`, which is therefore kept as a copy of the checkpoint.
 
-pub(crate) mod earlier_formats;
-
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::checkpoint::{CheckpointDetails, LegacyState, StoredCheckpoint};
+use crate::checkpoint::LegacyState;
+use crate::checkpoint_requests::{
+    Checkpoint, CheckpointObjects, get_if_named, mark_name, none_if_refused,
+};
+use crate::earlier_formats;
 use crate::error::BackupError;
-use crate::names::{ARCHIVE_DIR, CHECKPOINT_OBJECT, Timeline};
+use crate::names::Timeline;
 
 const FORMAT_2_DIR: &str = "checkpoints-2";
 
@@ -35,20 +37,6 @@ const MAX_MARK_WRITES: u32 = 1000;
 /// Half of those writes may record mere progress, at this interval. Retention keeps the segments that a merged one
 /// replaces for longer, so a reader of `mark` finds the one that continues it.
 const MARK_REFRESH_INTERVAL_MS: i64 = 5 * 3_600_000;
-
-type Checkpoint = (StoredCheckpoint, CheckpointDetails);
-
-/// The requests that checkpoints need: those of a location, or of the simulation's bucket.
-pub(crate) trait CheckpointObjects {
-    async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError>;
-
-    async fn put(&self, name: &str, text: &str) -> Result<(), BackupError>;
-
-    /// Returns the first name below `directory` that has a [`sequence`].
-    async fn newest(&self, directory: &str) -> Result<Option<String>, BackupError>;
-
-    fn random(&self) -> Result<u32, BackupError>;
-}
 
 /// The checkpoints at one location, as one process has last seen them.
 #[derive(Debug, Default)]
@@ -81,7 +69,7 @@ impl CheckpointStore {
         // Without a checkpoint of format 2, nothing was seen, and every legacy object counts as new.
         let seen = seen.unwrap_or_default();
 
-        let legacy = earlier_formats::read(objects, timeline, &seen).await?;
+        let legacy = earlier_formats::checkpoints::read(objects, timeline, &seen).await?;
         let cursor = CheckpointCursor {
             next_sequence: next_sequence(name.as_deref()),
             legacy_state: legacy.state,
@@ -170,26 +158,6 @@ impl CheckpointCursor {
     }
 }
 
-/// Reads the object that a listing has found. Returns `None` if it found none, or the object no longer exists.
-async fn get_if_named(
-    objects: &impl CheckpointObjects,
-    name: Option<&str>,
-) -> Result<Option<Vec<u8>>, BackupError> {
-    match name {
-        Some(name) => objects.get(name).await,
-        None => Ok(None),
-    }
-}
-
-/// Treats a denied request as a missing object. Credentials may be limited to `archive-1`, and `mark` then at worst
-/// understates how recent the backup is.
-fn none_if_refused<T>(result: Result<Option<T>, BackupError>) -> Result<Option<T>, BackupError> {
-    match result {
-        Err(error) if error.is_refusal() => Ok(None),
-        result => result,
-    }
-}
-
 /// Returns how many checkpoints precede the one with this name, or `None` if it is no checkpoint's. In either format, the
 /// name ends with 16 hexadecimal digits that count down, a dash and 8 random digits. Format 2 has slashes among the 16.
 pub(crate) fn sequence(name: &str) -> Option<u64> {
@@ -226,8 +194,4 @@ pub(crate) fn directory_of(timeline: &Timeline, sequence: u64) -> String {
 fn format_2_name(timeline: &Timeline, sequence: u64, random: u32) -> String {
     let directory = directory_of(timeline, sequence);
     format!("{directory}/{:02x}-{random:08x}", !sequence & 0xff)
-}
-
-pub(crate) fn mark_name(timeline: &Timeline) -> String {
-    format!("{ARCHIVE_DIR}/{timeline}/{CHECKPOINT_OBJECT}")
 }

@@ -1,0 +1,4 @@
+//! Reads what only earlier releases have stored.
+
+pub(crate) mod checkpoints;
+pub(crate) mod restores;
