@@ -81,7 +81,7 @@ pub(crate) struct LegacyState {
     /// The name of the newest checkpoint of format 1 that it supersedes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) format_1: Option<String>,
-    /// How often the writers of format 2 have tried to update `mark`.
+    /// A count that the format requires. It is passed on unchanged.
     pub(crate) writes: u32,
 }
 

@@ -29,17 +29,6 @@ pub(crate) async fn get_if_named(
     }
 }
 
-/// Treats a denied request as a missing object. Credentials may be limited to `archive-1`, and `mark` then at worst
-/// understates how recent the backup is.
-pub(crate) fn none_if_refused<T>(
-    result: Result<Option<T>, BackupError>,
-) -> Result<Option<T>, BackupError> {
-    match result {
-        Err(error) if error.is_refusal() => Ok(None),
-        result => result,
-    }
-}
-
 pub(crate) fn mark_name(timeline: &Timeline) -> String {
     format!("{ARCHIVE_DIR}/{timeline}/{CHECKPOINT_OBJECT}")
 }

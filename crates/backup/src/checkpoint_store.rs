@@ -9,17 +9,17 @@
 //!
 //! A *timeline* is one continuous history in a backup. Its *checkpoint* records how far it is complete, and which member
 //! writes it: a member *claims* the timeline by storing a checkpoint with its own name. A checkpoint's *sequence number* is
-//! the number of checkpoints before it. A *refusal* is a request that the bucket denies, by its permissions or a lock.
+//! the number of checkpoints before it.
 //!
-//! `archive-1` is the directory with the snapshots, the log segments and `mark`. Formats 1 and 2 and the flag are outside it,
-//! so credentials that are limited to it can access only `mark`, which is therefore kept as a copy of the checkpoint.
+//! Timelines are found by listing `archive-1`, the directory with the snapshots and log segments. So a new timeline's first
+//! checkpoint is also stored there, as the object `mark`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::checkpoint::LegacyState;
 use crate::checkpoint_requests::{
-    Checkpoint, CheckpointObjects, get_if_named, mark_name, none_if_refused,
+    Checkpoint, CheckpointObjects, get_if_named, mark_name,
 };
 use crate::earlier_formats;
 use crate::error::BackupError;
@@ -29,14 +29,6 @@ const FORMAT_2_DIR: &str = "checkpoints-2";
 
 /// The checkpoints of one directory differ in this many bits of their sequence numbers.
 pub(crate) const DIRECTORY_BITS: u32 = 8;
-
-/// `mark` is updated beside format 2 at most this often. MinIO rewrites all versions of an object with each upload, and some
-/// of its releases refuse more than 10,000.
-const MAX_MARK_WRITES: u32 = 1000;
-
-/// Half of those writes may record mere progress, at this interval. Retention keeps the segments that a merged one
-/// replaces for longer, so a reader of `mark` finds the one that continues it.
-const MARK_REFRESH_INTERVAL_MS: i64 = 5 * 3_600_000;
 
 /// The checkpoints at one location, as one process has last seen them.
 #[derive(Debug, Default)]
@@ -49,8 +41,6 @@ pub(crate) struct CheckpointStore {
 struct CheckpointCursor {
     next_sequence: u64,
     legacy_state: LegacyState,
-    /// The checkpoint in `mark`.
-    mark: Option<Checkpoint>,
 }
 
 impl CheckpointStore {
@@ -62,7 +52,7 @@ impl CheckpointStore {
         timeline: &Timeline,
     ) -> Result<Option<Checkpoint>, BackupError> {
         // The legacy objects are read last. One that was read first could be replaced meanwhile, and would then seem new.
-        let name = none_if_refused(objects.newest(&format_2_dir(timeline)).await)?;
+        let name = objects.newest(&format_2_dir(timeline)).await?;
         let text = get_if_named(objects, name.as_deref()).await?;
         // `seen` names the legacy objects that the writer of `newest` knew, and `legacy` those that exist now.
         let (newest, seen) = text.as_deref().and_then(LegacyState::decode).unzip();
@@ -73,7 +63,6 @@ impl CheckpointStore {
         let cursor = CheckpointCursor {
             next_sequence: next_sequence(name.as_deref()),
             legacy_state: legacy.state,
-            mark: legacy.mark,
         };
         self.cursors().insert(timeline.clone(), cursor);
         Ok(legacy.unseen.or(newest))
@@ -88,73 +77,25 @@ impl CheckpointStore {
         checkpoint: Checkpoint,
     ) -> Result<(), BackupError> {
         let mut cursor = self.cursors().get(timeline).cloned().unwrap_or_default();
-        if cursor.is_mark_outdated(&checkpoint) {
-            // Failed attempts count too, so that a bucket that always refuses is not asked forever.
-            cursor.legacy_state.writes += 1;
-            // An immutable bucket refuses this. A reader of `mark` then finds the end of the timeline by listing it.
-            if let Err(error) = cursor.write_mark(objects, timeline, &checkpoint).await {
-                tracing::debug!(%error, "cannot update the timeline's mark");
+        if cursor.legacy_state.mark_crc32.is_none() {
+            let text = checkpoint.0.encode(&checkpoint.1);
+            match objects.put(&mark_name(timeline), &text).await {
+                Ok(()) => cursor.legacy_state.mark_crc32 = Some(crc32fast::hash(text.as_bytes())),
+                // An immutable bucket refuses this if another member was first.
+                Err(error) => tracing::debug!(%error, "cannot create the timeline's mark"),
             }
         }
         let name = format_2_name(timeline, cursor.next_sequence, objects.random()?);
         let text = cursor.legacy_state.encode(&checkpoint.0, &checkpoint.1);
         // A request that fails may still have stored the object.
         cursor.next_sequence = cursor.next_sequence.saturating_add(1);
-        self.cursors().insert(timeline.clone(), cursor.clone());
-        match objects.put(&name, &text).await {
-            Err(refusal) if refusal.is_refusal() => {
-                // Credentials that are limited to `archive-1` can still replace `mark`. If that fails too, the refusal is the error to report.
-                let written = cursor.write_mark(objects, timeline, &checkpoint).await;
-                self.cursors().insert(timeline.clone(), cursor);
-                written.map_err(|_| refusal)
-            }
-            written => written,
-        }
+        self.cursors().insert(timeline.clone(), cursor);
+        objects.put(&name, &text).await
     }
 
     fn cursors(&self) -> MutexGuard<'_, BTreeMap<Timeline, CheckpointCursor>> {
         // Cursors are only replaced as a whole, so a panic cannot leave one inconsistent.
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl CheckpointCursor {
-    /// Whether to update `mark` along with `next`. A new zxid and time alone are copied only rarely, because its
-    /// readers also find them by listing the log. Any other change is copied at once, within [`MAX_MARK_WRITES`].
-    fn is_mark_outdated(&self, (next, next_details): &Checkpoint) -> bool {
-        let writes = self.legacy_state.writes;
-        if writes >= MAX_MARK_WRITES {
-            return false;
-        }
-        let Some((legacy, details)) = &self.mark else {
-            return true;
-        };
-        let age_ms = next.mark.time_ms.saturating_sub(legacy.mark.time_ms);
-        let is_refresh_due = age_ms >= MARK_REFRESH_INTERVAL_MS && writes < MAX_MARK_WRITES / 2;
-        let has_other_writer =
-            legacy.writer_id != next.writer_id || legacy.mark.member != next.mark.member;
-        // A checkpoint is complete if everything up to its time is restorable, with no snapshot upload pending.
-        let has_completeness_changed = legacy.is_complete() != next.is_complete();
-        // `continued_in` names the timeline that supersedes this one. The details include the epoch history, keys and gaps.
-        is_refresh_due
-            || has_other_writer
-            || legacy.continued_in != next.continued_in
-            || has_completeness_changed
-            || details != next_details
-    }
-
-    /// Stores the checkpoint as `mark`, and notes that object as seen.
-    async fn write_mark(
-        &mut self,
-        objects: &impl CheckpointObjects,
-        timeline: &Timeline,
-        checkpoint: &Checkpoint,
-    ) -> Result<(), BackupError> {
-        let text = checkpoint.0.encode(&checkpoint.1);
-        objects.put(&mark_name(timeline), &text).await?;
-        self.legacy_state.mark_crc32 = Some(crc32fast::hash(text.as_bytes()));
-        self.mark = Some(checkpoint.clone());
-        Ok(())
     }
 }
 

@@ -9,7 +9,7 @@
 //! Without `.zst` and `.age`, these are valid log and snapshot names for Apache ZooKeeper, which
 //! reads the zxid from between the first two dots and the compression from the suffix.
 //!
-//! `mark` is the timeline's legacy checkpoint. The other fields are those of [`BackupObjectKind`]. `SUM` is the CRC-32 of
+//! `mark` is the timeline's first checkpoint. The other fields are those of [`BackupObjectKind`]. `SUM` is the CRC-32 of
 //! the original file.
 
 use jiff::Timestamp;
@@ -21,7 +21,7 @@ use zooid_proto::Compression;
 
 /// The top-level directory of this format version. A later version uses a different one.
 pub(crate) const ARCHIVE_DIR: &str = "archive-1";
-/// Name of the legacy checkpoint. No other object is overwritten.
+/// Name of the copy of a timeline's first checkpoint, which shows the timeline in a listing.
 pub(crate) const CHECKPOINT_OBJECT: &str = "mark";
 
 /// A generated timeline name has 28 bytes, so this limit only rejects names from other sources.

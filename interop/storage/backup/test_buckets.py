@@ -136,17 +136,15 @@ def test_no_object_is_overwritten_in_each_round(folder):
         same({name.split("/")[1] for name in storage.names()}, {"archive-1", "checkpoints-2"}, "the directories")
 
 
-def test_credentials_for_only_the_archive_directory_still_advance_the_checkpoint(folder):
+def test_credentials_for_only_the_archive_directory_are_told_what_is_missing(folder):
     def limit(method: str, path: str, headers: Message) -> Refusal | None:
         return None if "archive-1" in path else (403, "AccessDenied", "outside the permitted prefix")
 
     with bucket(folder) as (_, door, place), running(standalone("z", os.path.join(folder, "server"))) as server:
         door.policy = limit
-        for name in ("/first", "/second"):
-            write(server, name, 1, 1)
-            before = time.time() * 1000
-            place.run("backup", "--data-dir", server.data)
-            require(checkpoint_ms(place) >= int(before), f"the checkpoint does not cover {name}")
+        write(server, "/first", 1, 1)
+        refused = place.run("backup", "--data-dir", server.data, code=1)
+        assert "checkpoints-2" in refused.err and "AccessDenied" in refused.err, refused.err
 
 
 def test_old_checkpoints_are_deleted_where_that_is_permitted(folder):

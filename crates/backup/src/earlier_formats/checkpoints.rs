@@ -6,7 +6,7 @@
 
 use crate::checkpoint::{LegacyState, StoredCheckpoint};
 use crate::checkpoint_requests::{
-    Checkpoint, CheckpointObjects, get_if_named, mark_name, none_if_refused,
+    Checkpoint, CheckpointObjects, get_if_named, mark_name,
 };
 use crate::error::BackupError;
 use crate::names::Timeline;
@@ -19,7 +19,6 @@ pub(crate) const FORMAT_1_FLAG: &str = "immutable-1";
 pub(crate) struct Legacy {
     /// The one that was written after those that the newest checkpoint of format 2 has seen.
     pub(crate) unseen: Option<Checkpoint>,
-    pub(crate) mark: Option<Checkpoint>,
     /// The objects that exist now.
     pub(crate) state: LegacyState,
 }
@@ -30,7 +29,11 @@ pub(crate) async fn read(
     seen: &LegacyState,
 ) -> Result<Legacy, BackupError> {
     let mark = objects.get(&mark_name(timeline)).await?;
-    let uses_format_1 = none_if_refused(objects.get(FORMAT_1_FLAG).await)?.is_some();
+    let uses_format_1 = match objects.get(FORMAT_1_FLAG).await {
+        // Some stores deny the read of a missing object.
+        Err(error) if error.is_refusal() => false,
+        flag => flag?.is_some(),
+    };
     let format_1_name = match uses_format_1 {
         true => objects.newest(&format_1_dir(timeline)).await?,
         false => None,
@@ -58,7 +61,6 @@ pub(crate) async fn read(
     );
     Ok(Legacy {
         unseen,
-        mark,
         state,
     })
 }

@@ -70,26 +70,15 @@ async fn format_2_is_read_and_continued() {
 }
 
 #[tokio::test]
-async fn mark_is_replaced_rarely_and_not_without_bound() {
+async fn mark_is_written_once() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, (archive, timeline)) = (dir.path(), filled(dir.path()).await);
     let mark =
         || fs::read_to_string(dir.join(format!("backup/archive-1/{timeline}/mark"))).unwrap();
     let first = mark();
     write(&archive, &timeline, "1", 7).await;
+    write(&archive, &timeline, "2", time_of(6 * 3600)).await;
     assert_eq!(mark(), first);
-    write(&archive, &timeline, "1", time_of(6 * 3600)).await;
-    assert_ne!(mark(), first);
-
-    let counted = r#"{"legacy":{"writes":999},"member":"1","time_ms":5,"zxid":"0x1e"}"#;
-    put(
-        dir,
-        &format!("checkpoints-2/{timeline}/ffffffffffff/00/00-0000000a"),
-        counted,
-    );
-    write(&archive, &timeline, "2", 8).await;
-    write(&archive, &timeline, "3", 9).await;
-    assert!(mark().contains(r#""member":"2""#), "{}", mark());
 }
 
 #[tokio::test]
