@@ -18,9 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::checkpoint::LegacyState;
-use crate::checkpoint_requests::{
-    Checkpoint, CheckpointObjects, get_if_named, mark_name,
-};
+use crate::checkpoint_requests::{Checkpoint, CheckpointObjects, get_if_named, mark_name};
 use crate::earlier_formats;
 use crate::error::BackupError;
 use crate::names::Timeline;

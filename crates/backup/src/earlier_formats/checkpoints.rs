@@ -5,9 +5,7 @@
 //! later, and takes precedence. That orders the two formats without a clock.
 
 use crate::checkpoint::{LegacyState, StoredCheckpoint};
-use crate::checkpoint_requests::{
-    Checkpoint, CheckpointObjects, get_if_named, mark_name,
-};
+use crate::checkpoint_requests::{Checkpoint, CheckpointObjects, get_if_named, mark_name};
 use crate::error::BackupError;
 use crate::names::Timeline;
 
@@ -59,10 +57,7 @@ pub(crate) async fn read(
             None
         },
     );
-    Ok(Legacy {
-        unseen,
-        state,
-    })
+    Ok(Legacy { unseen, state })
 }
 
 /// Returns the legacy checkpoint with the higher zxid. `mark` may have been replaced after its lock expired.
