@@ -270,7 +270,7 @@ impl Catalog<'_> {
             part("crashpoints", 4)
                 .env("SEED", "1")
                 .env("POINTS", "100000"),
-            part("link-kafka", 5).env("KAFKA_VERSION", "4.1.1"),
+            part("link-kafka", 5).env("KAFKA_VERSION", "4.4.0"),
             part("kazoo-upstream", 8),
             self.with_release(part("habits", 20)),
         ];
