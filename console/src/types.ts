@@ -378,6 +378,7 @@ export interface PreviousNode {
 }
 
 export interface Problem {
+  cause?: ProblemCause;
   code?: string;
   detail: string;
   number?: number;
@@ -386,6 +387,8 @@ export interface Problem {
   title: string;
   type: string;
 }
+
+export type ProblemCause = "blocked" | "diverged";
 
 export interface QueuePosition {
   by: string;
@@ -603,6 +606,7 @@ export interface StateEvent {
 }
 
 export interface StreamEnd {
+  cause?: ProblemCause;
   detail: string;
   next?: HexId;
   place: string;
