@@ -104,7 +104,7 @@ impl Inventory {
     ) -> Result<Option<BackupObject>, BackupError> {
         let known = self.contents.snapshot_zxid;
         // The listing normally begins at the newest known snapshot. Whether a gap or a loss still counts depends on the oldest one.
-        let has_gap = self.loss().is_some() || !self.contents.gaps.is_empty();
+        let has_gap = self.contents.predecessor.is_some() || !self.contents.gaps.is_empty();
         let from = if has_gap { 0 } else { known };
         let mut snapshots = host.list_snapshots(&self.timeline, from).await?;
         // The newest known snapshot is gone, but older ones may remain.
@@ -131,17 +131,21 @@ impl Inventory {
                 first_snapshot: Some(first),
             });
         }
-        self.update_loss(oldest);
+        self.update_predecessor(oldest);
         Ok(snapshots.pop())
     }
 
-    /// Ends a recorded loss at the `oldest` snapshot that exists now, or withdraws it if that is one of the lost ones.
-    fn update_loss(&mut self, oldest: &BackupObject) {
-        match self.loss() {
+    /// Ends the gap before the timeline at the `oldest` snapshot that exists now. Withdraws a loss if that is one of the lost ones.
+    fn update_predecessor(&mut self, oldest: &BackupObject) {
+        let is_loss = self.loss().is_some();
+        match &mut self.contents.predecessor {
             // `set_snapshot` ends the open gap. `refresh` sets the newest snapshot afterwards.
-            Some(loss) if loss.is_open() => self.set_snapshot(Some(oldest.clone())),
-            Some(loss) if oldest.upto() < loss.gap.upto => self.contents.predecessor = None,
-            _ => {}
+            Some(open) if open.is_open() => self.set_snapshot(Some(oldest.clone())),
+            Some(ended) if oldest.upto() >= ended.gap.upto => {}
+            Some(_) if is_loss => self.contents.predecessor = None,
+            // The snapshot of a displaced writer can arrive after its successor's later one.
+            Some(ended) => ended.gap.upto = oldest.upto(),
+            None => {}
         }
     }
 

@@ -26,13 +26,8 @@ use world::{INTERVAL_MS, World};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The contrived seeds, each with a part of its violation. A clone uploads its own transactions while the original's
-/// writer is within a round, and members are wiped. That writer's next checkpoint then hides the clone's, so the timeline
-/// keeps both segments. `docs/reference/backup.md` states this limit under "Timelines and clones".
-const KNOWN_FAILURES: [(u64, &str); 2] = [
-    (4335, "the original continues a timeline with the clone's"),
-    (7583, "the original continues a timeline with the clone's"),
-];
+/// The seeds that reach a documented limit, each with a part of its violation.
+const KNOWN_FAILURES: [(u64, &str); 0] = [];
 
 /// The world, and the time at which the running task continues.
 struct Simulation {
@@ -186,7 +181,7 @@ fn seeds() {
 
 #[test]
 fn seeds_that_have_found_a_fault_pass() {
-    for seed in [634, 2143, 2295, 2442, 3733, 5373, 8702] {
+    for seed in [634, 2143, 2231, 2295, 2442, 3733, 5373, 8702] {
         run(seed).unwrap();
     }
 }
@@ -199,20 +194,20 @@ fn the_absence_of_each_rule_is_noticed() {
         (Rule::QuorumBeforeForeign, 4),
         (Rule::AbsentWriterIsReplaced, 0),
         (Rule::ConnectedWriterIsAwaited, 11),
-        (Rule::MemberWithLogGoesFirst, 34),
+        (Rule::MemberWithLogGoesFirst, 98),
         (Rule::ClaimIsReadBack, 0),
         (Rule::MembersBeginInTurn, 1),
         (Rule::UnknownTimelineIsAwaited, 2),
-        (Rule::YoungerTwinEnds, 831),
-        (Rule::ForeignCheckpointIsLeft, 1302),
-        (Rule::IdleCloneIsLeft, 3790),
-        (Rule::MixedTimelineIsClosed, 911),
+        (Rule::YoungerTwinEnds, 895),
+        (Rule::ForeignCheckpointIsLeft, 1470),
+        (Rule::IdleCloneIsLeft, 4102),
+        (Rule::MixedTimelineIsClosed, 2399),
         (Rule::OtherWriterIsReported, 46),
         (Rule::RestoreAsks, 94),
         (Rule::SnapshotAfterGap, 5),
-        (Rule::GapsAreFilled, 2717),
+        (Rule::GapsAreFilled, 3005),
         (Rule::GapsAreRecorded, 5),
-        (Rule::PredecessorIsRecorded, 109),
+        (Rule::PredecessorIsRecorded, 125),
         (Rule::StoppingMemberUploads, 33),
     ];
     let unnoticed = rules.into_iter().filter(|&(rule, first)| {
