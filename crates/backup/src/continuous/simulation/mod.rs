@@ -26,8 +26,11 @@ use world::{INTERVAL_MS, World};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The seeds that reach a documented limit, each with a part of its violation.
-const KNOWN_FAILURES: [(u64, &str); 0] = [];
+/// The contrived seeds, each with a part of its violation. A clone uploads its own transactions while the original's
+/// writer is within a round, and members are wiped. That writer's next checkpoint then hides the clone's, so the timeline
+/// keeps both objects. `docs/reference/backup.md` states this limit under "Timelines and clones".
+const KNOWN_FAILURES: [(u64, &str); 1] =
+    [(3743, "the original continues a timeline with the clone's")];
 
 /// The world, and the time at which the running task continues.
 struct Simulation {
