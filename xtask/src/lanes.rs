@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 /// Runs at most `lanes` jobs at a time, and returns their results in order. A free lane takes the
-/// first waiting job, but one of several lanes takes no heavy job.
+/// first waiting job, but every second lane takes no heavy job.
 pub(crate) fn run<J: Send, R: Send>(
     lanes: usize,
     jobs: Vec<J>,
@@ -17,7 +17,7 @@ pub(crate) fn run<J: Send, R: Send>(
         Some(waiting.remove(at))
     };
     let lane = |number: usize| -> Vec<(usize, R)> {
-        let jobs = std::iter::from_fn(|| next(number != 1));
+        let jobs = std::iter::from_fn(|| next(number.is_multiple_of(2)));
         jobs.map(|(at, job)| (at, run(job))).collect()
     };
     let mut results: Vec<(usize, R)> = std::thread::scope(|scope| {
