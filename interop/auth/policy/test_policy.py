@@ -337,6 +337,7 @@ def test_a_local_change_is_reported_until_all_members_have_it(deploy):
     wait_for_agreement(d)
 
 
+@pytest.mark.full
 def test_status_compares_access_rules_after_a_slow_save_of_the_policy(deploy):
     # Without secret passwords, the local change commits the first policy.
     d = deploy(login=APP, read_only=True, settings={"session.secretPasswords": "false"})

@@ -111,6 +111,7 @@ def test_an_edit_joins_the_policy_once_all_members_have_it(deploy):
     assert "administrators: has no effect" not in d.zooid("reload").stdout
 
 
+@pytest.mark.full
 def test_a_canary_changes_one_member_until_it_is_undone(deploy):
     d = deploy(login=APP)
     canary = d.hosts[1]
@@ -136,6 +137,7 @@ def test_a_canary_changes_one_member_until_it_is_undone(deploy):
     eventually(lambda: any(re.search("WARN.*replaced the access setting", host.log()) for host in d.running()), "a member warns")
 
 
+@pytest.mark.full
 def test_unset_gives_the_default_for_a_line_of_a_writable_file(deploy):
     d = deploy(login=APP)
     for host in d.running():
@@ -172,6 +174,7 @@ def test_an_invalid_password_file_fails_status(deploy):
     eventually(lambda: "previous users" not in status(d), lambda: status(d))
 
 
+@pytest.mark.full
 def test_edits_of_the_password_file_apply_beside_the_users_of_the_policy(deploy):
     def edit(host, user, *options):
         host.zooid("passwd", f"{CONF}/users", user, *options, input="file")

@@ -341,6 +341,7 @@ def test_a_reset_founder_does_not_lead_an_empty_tree(deploy):
     same(re.findall(r"server\.\d=(\w+)", report), ["zk1", "zk2", "zk3"], "the members that the reset prints")
 
 
+@pytest.mark.full
 def test_a_member_rejoins_after_all_its_peers_were_replaced(deploy):
     d = deploy(spares=2)
     absent = d.hosts[3]

@@ -86,6 +86,7 @@ def test_logs_can_move_into_the_directories_of_a_new_server(folder, was_probed):
 
 
 @also_plain
+@pytest.mark.full
 def test_a_removal_takes_effect_after_a_wipe_of_all_members(deploy):
     cluster = deploy("zzzz")
     cluster.begin()

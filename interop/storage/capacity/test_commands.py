@@ -88,6 +88,7 @@ def test_commands_beside_a_member(folder, container):
 
 
 @pytest.mark.root
+@pytest.mark.full
 def test_the_page_cache_counts_as_free_and_the_refusal_can_be_overridden(folder, container):
     data = large_server(folder, container).data
     fill = f"dd if=/dev/zero of={folder}/cached bs=1M count={LIMIT_MIB} conv=fsync status=none"
