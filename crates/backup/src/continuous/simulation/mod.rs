@@ -26,9 +26,8 @@ use world::{INTERVAL_MS, World};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The contrived seeds, each with a part of its violation. A clone uploads its own transactions while the original's
-/// writer is within a round, and members are wiped. That writer's next checkpoint then hides the clone's, so the timeline
-/// keeps both objects. `docs/reference/backup.md` states this limit under "Timelines and clones".
+/// The seeds that are known to fail, each with a part of its violation. A clone's slow upload is in flight while the original
+/// returns, and arrives in the timeline that the original continues. See "Timelines and clones" in `docs/reference/backup.md`.
 const KNOWN_FAILURES: [(u64, &str); 1] =
     [(3743, "the original continues a timeline with the clone's")];
 
