@@ -88,7 +88,7 @@ impl Archive {
         &self,
         timeline: &Timeline,
     ) -> Result<Option<TimelineCheckpoint>, BackupError> {
-        Ok(self.checkpoint(timeline).await?.map(|read| read.mark))
+        Ok(self.checkpoint(timeline).await?.map(|read| read.progress))
     }
 
     /// Like [`Archive::read_checkpoint`], with the fingerprint of the last transaction.

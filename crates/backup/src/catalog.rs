@@ -26,7 +26,7 @@ pub struct TimelineEntry {
     /// The log segments, in zxid order.
     pub pieces: Vec<BackupObject>,
     /// The checkpoint written by the member that uploads the backup.
-    pub mark: Option<TimelineCheckpoint>,
+    pub progress: Option<TimelineCheckpoint>,
     /// The restorable ranges.
     pub spans: Vec<RestorableRange>,
     /// The ranges that cannot be restored: between two spans, or between the last span and the
@@ -166,7 +166,7 @@ impl Catalog {
     pub fn without(&self, names: &[String]) -> Catalog {
         let entries = self.timelines.iter();
         let marks = entries.clone().filter_map(|entry| {
-            let mark = entry.mark.clone()?;
+            let mark = entry.progress.clone()?;
             Some((entry.timeline.clone(), mark, entry.continued_in.clone()))
         });
         let objects = entries.flat_map(TimelineEntry::objects);
@@ -268,7 +268,7 @@ impl TimelineEntry {
             timeline,
             snapshots,
             pieces,
-            mark,
+            progress: mark,
             spans: Vec::new(),
             gaps: Vec::new(),
             bytes,
@@ -313,7 +313,7 @@ impl TimelineEntry {
     /// Returns the latest time in any object or the checkpoint, as Unix time in milliseconds.
     pub fn last_ms(&self) -> i64 {
         let objects = self.objects().map(BackupObject::time_ms);
-        let mark = self.mark.as_ref().map(|mark| mark.time_ms);
+        let mark = self.progress.as_ref().map(|mark| mark.time_ms);
         objects.chain(mark).max().unwrap_or_default()
     }
 
@@ -378,7 +378,7 @@ impl TimelineEntry {
         let mut spans = self.restorable_spans();
         let between = |pair: &[RestorableRange]| pair[0].gap_upto(pair[1].from, pair[1].from_ms);
         self.gaps = spans.windows(2).map(between).collect();
-        if let (Some(mark), Some(last)) = (&self.mark, spans.last_mut()) {
+        if let (Some(mark), Some(last)) = (&self.progress, spans.last_mut()) {
             if mark.zxid <= last.upto {
                 // Nothing more was committed until the checkpoint's time, so the last state is valid until then. The log is
                 // uploaded before its checkpoint, so the span may already end later.

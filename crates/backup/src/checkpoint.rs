@@ -27,7 +27,7 @@ const OPEN_END: i64 = i64::MAX;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredCheckpoint {
     /// How far the timeline is complete, and who wrote it.
-    pub mark: TimelineCheckpoint,
+    pub progress: TimelineCheckpoint,
     /// The fingerprint of the transaction `mark.zxid`. It is absent after a gap, and in checkpoints
     /// of earlier releases.
     pub fingerprint: Option<TxnFingerprint>,
@@ -111,7 +111,7 @@ impl StoredCheckpoint {
     /// Creates the checkpoint of a timeline that is not superseded.
     pub fn new(mark: TimelineCheckpoint, fingerprint: Option<TxnFingerprint>) -> StoredCheckpoint {
         StoredCheckpoint {
-            mark,
+            progress: mark,
             fingerprint,
             continued_in: None,
             writer_id: None,
@@ -120,19 +120,19 @@ impl StoredCheckpoint {
 
     /// Whether `zooid backup` has written it.
     pub(crate) fn is_from_tool(&self) -> bool {
-        self.mark.member.starts_with(TOOL_WRITER)
+        self.progress.member.starts_with(TOOL_WRITER)
     }
 
     /// Whether its snapshots and log restore everything up to its time. They do not while a snapshot upload is pending, at the
     /// start of a timeline or after a gap.
     pub(crate) fn is_complete(&self) -> bool {
-        self.mark.restorable_ms >= self.mark.time_ms
+        self.progress.restorable_ms >= self.progress.time_ms
     }
 
     /// Returns the position of the last stored transaction.
     pub fn position(&self) -> HistoryPosition {
         HistoryPosition {
-            zxid: self.mark.zxid,
+            zxid: self.progress.zxid,
             fingerprint: self.fingerprint,
         }
     }
@@ -157,15 +157,15 @@ impl StoredCheckpoint {
                 .then(|| BASE64_STANDARD.encode(encoded)),
             keys_1: details.keys.clone(),
             legacy,
-            member: self.mark.member.clone(),
+            member: self.progress.member.clone(),
             position: self
                 .fingerprint
                 .is_some()
                 .then(|| self.position().to_string()),
-            restorable_ms: Some(self.mark.restorable_ms),
-            time_ms: self.mark.time_ms,
+            restorable_ms: Some(self.progress.restorable_ms),
+            time_ms: self.progress.time_ms,
             writer_id: self.writer_id.map(HexId),
-            zxid: HexId(self.mark.zxid),
+            zxid: HexId(self.progress.zxid),
         };
         serde_json::to_string(&record).expect("a checkpoint record serializes to JSON") + "\n"
     }
@@ -186,7 +186,7 @@ impl StoredCheckpoint {
             None => EpochHistory::default(),
         };
         let checkpoint = StoredCheckpoint {
-            mark: TimelineCheckpoint {
+            progress: TimelineCheckpoint {
                 zxid: record.zxid.0,
                 time_ms: record.time_ms,
                 // The key is optional. Without it, the checkpoint counts as restorable up to its time.

@@ -40,7 +40,7 @@ impl Repository {
         // would look like a gap. A listing made after the read has everything that it covers.
         let is_ahead = |entry: &TimelineEntry| {
             let listed_end = entry.objects().map(BackupObject::upto).max();
-            let mark = entry.mark.as_ref();
+            let mark = entry.progress.as_ref();
             mark.is_some_and(|mark| listed_end.is_none_or(|end| mark.zxid > end))
         };
         if !catalog.timelines.iter().any(is_ahead) {
@@ -103,7 +103,7 @@ impl Repository {
         for (timeline, mut snapshots, base) in timelines {
             let checkpoint = self.read_checkpoint(&timeline)?.map(|(read, _)| read);
             let has_ended_before =
-                (checkpoint.as_ref()).is_some_and(|it| it.mark.zxid < newest_base_zxid);
+                (checkpoint.as_ref()).is_some_and(|it| it.progress.zxid < newest_base_zxid);
             // The replay starts at a later snapshot of another timeline. One snapshot keeps this timeline in the catalog. Its
             // checkpoint is left out, because without the log it would look like a gap at the end.
             if has_ended_before {
@@ -280,7 +280,7 @@ impl Repository {
         })?;
         result?;
         segments.extend_from_slice(snapshots);
-        visit(slice(segments, entry.mark.clone()))
+        visit(slice(segments, entry.progress.clone()))
     }
 
     /// Passes the objects whose names have `prefix` and then a zxid of at least `from` to `visit`. Other names are
@@ -345,7 +345,7 @@ impl Listing {
         let mut marks = Vec::new();
         for (timeline, checkpoint) in checkpoints.clone() {
             match checkpoint {
-                Some(read) => marks.push((timeline, read.mark, read.continued_in)),
+                Some(read) => marks.push((timeline, read.progress, read.continued_in)),
                 None if self.with_mark.contains(&timeline) => {
                     self.foreign.push(mark_name(&timeline))
                 }

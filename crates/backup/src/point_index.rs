@@ -44,7 +44,7 @@ impl Repository {
             // Read the checkpoint first. A listing made afterwards has every segment that it covers, and so shows no false gap.
             let checkpoint = self.read_checkpoint(&timeline)?.map(|(read, _)| read);
             // The log must reach the checkpoint. Without one, it may end anywhere.
-            let end = checkpoint.as_ref().map_or(0, |it| it.mark.zxid);
+            let end = checkpoint.as_ref().map_or(0, |it| it.progress.zxid);
             // From zxid 0: all snapshots.
             let snapshots = self.snapshots(&timeline, 0)?;
             match self.segments_at(&timeline, &snapshots, at, end)? {
@@ -57,7 +57,7 @@ impl Repository {
             }
             objects.extend(snapshots);
             // `continued_in` names the timeline that supersedes this one, if any.
-            marks.extend(checkpoint.map(|it| (timeline, it.mark, it.continued_in)));
+            marks.extend(checkpoint.map(|it| (timeline, it.progress, it.continued_in)));
         }
         // Only a full listing finds the names that are not part of a backup.
         let foreign_names = Vec::new();

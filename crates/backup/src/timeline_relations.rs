@@ -130,7 +130,7 @@ impl<'a> TimelineRelations<'a> {
         // What lies beyond its closing checkpoint may therefore be the clone's. This makes `chosen` itself suspect, so it
         // holds against every `other`.
         let passes_closing_checkpoint =
-            chosen.is_continued() && chosen.mark.as_ref().is_some_and(|mark| mark.zxid < end);
+            chosen.is_continued() && chosen.progress.as_ref().is_some_and(|mark| mark.zxid < end);
         // The chain reaches past the point at which the two histories parted.
         let has_diverged = self
             .last_common_zxid(chosen, other)
@@ -155,7 +155,7 @@ impl<'a> TimelineRelations<'a> {
     /// clone's does. Returns `None` if they have not, or if their epoch histories do not show it.
     fn last_common_zxid(&self, one: &TimelineEntry, other: &TimelineEntry) -> Option<i64> {
         let history = |entry: &TimelineEntry| {
-            let end = entry.mark.as_ref().map_or(0, |mark| mark.zxid);
+            let end = entry.progress.as_ref().map_or(0, |mark| mark.zxid);
             (self.history(entry), end)
         };
         let ((one, end), (other, other_end)) = (history(one), history(other));

@@ -109,7 +109,7 @@ impl Storage {
     /// Creates the storage of a server.
     pub fn of_server(dirs: &DataDirs, backup: Option<&BackupConfig>) -> Storage {
         let location = backup.map(|config| BackupLocation {
-            url: config.place.clone(),
+            url: config.location.clone(),
             key_file: config.key_file.clone(),
             extent: Extent::Own,
         });

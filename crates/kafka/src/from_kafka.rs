@@ -122,7 +122,7 @@ impl KafkaImporter<'_> {
         let mut ranges = topic::ranges(&self.kafka, topic, partitions).await?;
         let tails = topic::tails(&self.kafka, topic, &ranges).await?;
         let marks = tails.iter().filter_map(|tail| tail.checkpoint.clone());
-        let Some(checkpoint) = marks.min_by_key(|mark| mark.place) else {
+        let Some(checkpoint) = marks.min_by_key(|mark| mark.zxid) else {
             return Ok(Err(INCOMPLETE));
         };
         // Partitions that were added later stay empty.
@@ -181,7 +181,7 @@ impl KafkaImporter<'_> {
         check_roots(target.map(), states)?;
         let zxid = states
             .iter()
-            .map(|state| state.checkpoint.place)
+            .map(|state| state.checkpoint.zxid)
             .min()
             .unwrap_or(0);
         let (mut tree, mut partitions) = (TopicTree::new(zxid), Vec::new());
@@ -246,7 +246,7 @@ impl KafkaImporter<'_> {
         staged.may_be_older = states.iter().any(|TopicState { checkpoint, .. }| {
             let abandoned = checkpoint.abandoned.map_or(0, |zxid| zxid.0);
             (1..=abandoned).contains(&target.applied_zxid())
-                || target.may_be_newer_than(checkpoint.place)
+                || target.may_be_newer_than(checkpoint.zxid)
         });
         target.set_problems(Problems {
             unreadable,
@@ -313,7 +313,7 @@ impl KafkaImporter<'_> {
                     for Fetched { partition, offset, message } in messages {
                         if let Some(Message::Checkpoint(mark)) = &message {
                             (complete_at, last_checkpoint) = (Some(mark.time), now_ms());
-                            target.set_source_head(&HexId(mark.place).to_string());
+                            target.set_source_head(&HexId(mark.zxid).to_string());
                             target.set_source_contact(mark.time);
                             unreadable.insert(topic.clone(), mark.unreadable);
                         }

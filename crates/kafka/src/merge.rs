@@ -142,7 +142,7 @@ impl PartitionMerger {
                 return Err(Discontinuity::Tree);
             }
             Some(Message::Checkpoint(mark)) => {
-                part.checkpoint_zxid = part.checkpoint_zxid.max(mark.place)
+                part.checkpoint_zxid = part.checkpoint_zxid.max(mark.zxid)
             }
             Some(Message::Change(message)) if message.is_state => return Err(Discontinuity::Tree),
             Some(Message::Change(message)) if !is_in(&message, &part.excluded_subtrees) => {
@@ -306,7 +306,7 @@ mod tests {
 
     fn mark(place: i64) -> Message {
         Message::Checkpoint(Checkpoint {
-            place,
+            zxid: place,
             tree: 1,
             ..Checkpoint::default()
         })
@@ -443,7 +443,7 @@ mod tests {
     fn skipped_offsets_are_a_gap_only_if_messages_are_missing() {
         let mark = |place, index| {
             Some(Message::Checkpoint(Checkpoint {
-                place,
+                zxid: place,
                 tree: 1,
                 index: Some(index),
                 ..Checkpoint::default()
@@ -476,7 +476,7 @@ mod tests {
             Err(Discontinuity::Gap)
         );
         let other = Message::Checkpoint(Checkpoint {
-            place: 3,
+            zxid: 3,
             tree: 2,
             ..Checkpoint::default()
         });

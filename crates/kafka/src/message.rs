@@ -37,8 +37,8 @@ pub(crate) struct Checkpoint {
     /// The ID of the source.
     pub(crate) ensemble: String,
     /// All changes up to this zxid precede the checkpoint.
-    #[serde(with = "hex")]
-    pub(crate) place: i64,
+    #[serde(rename = "place", with = "hex")]
+    pub(crate) zxid: i64,
     /// The ID of the last complete tree, which is its Unix time in ms, or 0 while a tree is being written.
     pub(crate) tree: i64,
     /// The subtrees that the topic holds.
@@ -133,7 +133,7 @@ impl Checkpoint {
             headers: vec![
                 ("schema", text(SCHEMA)),
                 ("kind", text("mark")),
-                ("zxid", number(self.place)),
+                ("zxid", number(self.zxid)),
             ],
             timestamp: None,
         })
@@ -425,7 +425,7 @@ mod tests {
         for optional in ["}", r#","index":12,"unreadable":2}"#] {
             let text = format!("{required}{optional}");
             let checkpoint: Checkpoint = serde_json::from_str(&text).unwrap();
-            assert_eq!(checkpoint.place, 26);
+            assert_eq!(checkpoint.zxid, 26);
             assert_eq!(serde_json::to_string(&checkpoint).unwrap(), text);
         }
     }

@@ -201,7 +201,7 @@ impl KafkaExporter {
             Err(error) => return Ok(Err(error)),
         }
         let marks = tails.iter().filter_map(|end| end.checkpoint.as_ref());
-        let reached = marks.clone().map(|mark| mark.place).max().unwrap_or(0);
+        let reached = marks.clone().map(|mark| mark.zxid).max().unwrap_or(0);
         let abandoned = marks.filter_map(|mark| mark.abandoned).max();
         let mut export = ExportAttempt {
             abandoned,
@@ -318,7 +318,7 @@ impl KafkaExporter {
             let before = end.checkpoint.as_ref();
             let mark = Checkpoint {
                 ensemble: self.ensemble(),
-                place: before.map_or(0, |mark| mark.place),
+                zxid: before.map_or(0, |mark| mark.zxid),
                 // Consumers wait while the tree ID is 0.
                 tree: match start {
                     ExportStart::After { tree, .. } => *tree,
@@ -405,14 +405,14 @@ fn start(tails: &[PartitionTail], prefixes: &[String]) -> ExportStart {
     if marks.iter().any(|mark| mark.unreadable > 0) {
         return ExportStart::Tree("some nodes were unreadable");
     }
-    let place = marks.iter().map(|mark| mark.place).min().unwrap_or(0);
+    let place = marks.iter().map(|mark| mark.zxid).min().unwrap_or(0);
     ExportStart::After { place, tree }
 }
 
 /// Returns the origins of other links' sessions at the starting point.
 fn links(tails: &[PartitionTail]) -> Vec<(i64, String)> {
     let marks = tails.iter().filter_map(|end| end.checkpoint.as_ref());
-    let first = marks.min_by_key(|mark| mark.place);
+    let first = marks.min_by_key(|mark| mark.zxid);
     first.map_or_else(Vec::new, |mark| mark.links.clone())
 }
 
@@ -761,7 +761,7 @@ impl ExportAttempt<'_> {
         for at in 0..self.link.layout.partitions {
             let mark = Checkpoint {
                 ensemble: self.link.ensemble(),
-                place: self.acked,
+                zxid: self.acked,
                 tree: self.tree.unwrap_or(0),
                 prefixes: self.link.prefixes.clone(),
                 partitions: self.link.layout.partitions,
@@ -823,7 +823,7 @@ mod tests {
         };
         PartitionTail {
             checkpoint: Some(Checkpoint {
-                place,
+                zxid: place,
                 tree,
                 prefixes: vec!["/a".to_owned()],
                 partitions: 2,

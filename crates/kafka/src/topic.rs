@@ -59,7 +59,7 @@ impl PartitionTail {
     /// Returns the position of the last change.
     pub(crate) fn last(&self) -> Position {
         let marked = Position {
-            zxid: self.checkpoint.as_ref().map_or(0, |mark| mark.place),
+            zxid: self.checkpoint.as_ref().map_or(0, |mark| mark.zxid),
             index: u32::MAX,
         };
         self.after_checkpoint
@@ -303,7 +303,7 @@ fn end(entries: Vec<TailMessage>, is_all: bool) -> Option<PartitionTail> {
     let state = entries
         .iter()
         .rposition(|entries| matches!(entries, TailMessage::State));
-    let place = checkpoint.as_ref().map_or(0, |mark| mark.place);
+    let place = checkpoint.as_ref().map_or(0, |mark| mark.zxid);
     let changes = entries[state.map_or(0, |at| at + 1)..].iter();
     let changes = changes.filter_map(|entries| match entries {
         TailMessage::Change(position) => Some(*position),
@@ -331,9 +331,9 @@ fn is_stale(entries: &[TailMessage]) -> bool {
     for entries in entries {
         match entries {
             TailMessage::Checkpoint(mark) if tree != Some(mark.tree) => {
-                (tree, last_zxid, is_stale) = (Some(mark.tree), mark.place, false);
+                (tree, last_zxid, is_stale) = (Some(mark.tree), mark.zxid, false);
             }
-            TailMessage::Checkpoint(mark) => last_zxid = last_zxid.max(mark.place),
+            TailMessage::Checkpoint(mark) => last_zxid = last_zxid.max(mark.zxid),
             TailMessage::Change(position) => is_stale |= position.zxid <= last_zxid,
             TailMessage::State => {}
         }
@@ -384,7 +384,7 @@ mod tests {
 
     fn mark(place: i64, ahead: bool) -> TailMessage {
         TailMessage::Checkpoint(Checkpoint {
-            place,
+            zxid: place,
             tree: 1,
             prefixes: vec!["/".to_owned()],
             ahead,
@@ -447,7 +447,7 @@ mod tests {
         let mut tree = late;
         tree.push(TailMessage::State);
         tree.push(TailMessage::Checkpoint(Checkpoint {
-            place: 6,
+            zxid: 6,
             tree: 2,
             ..Checkpoint::default()
         }));

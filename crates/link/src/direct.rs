@@ -250,13 +250,13 @@ async fn apply(
         target.set_problems(source.coverage().problems()) || target.state().cut_off_ms().is_some();
     for batch in batches {
         if batch.changes.is_empty() && !batch.is_urgent && !has_new_status {
-            *idle_cursor = Some(batch.place);
+            *idle_cursor = Some(batch.cursor);
             continue;
         }
         *idle_cursor = None;
         lag.send(target.state().applied, &batch.changes);
         let origins = &batch.origins;
-        target.apply(batch.changes, origins, batch.place).await?;
+        target.apply(batch.changes, origins, batch.cursor).await?;
     }
     Ok(())
 }

@@ -64,7 +64,7 @@ impl Values {
     /// Copies the counters from a link's stored state.
     pub fn set_state(&mut self, state: &State, problems: &Problems) {
         (self.applied, self.full_syncs) = (state.applied, state.copies);
-        self.zxid = cursor_zxid(&state.place);
+        self.zxid = cursor_zxid(&state.cursor);
         self.conflicts.clone_from(&state.conflicts);
         self.problems.clone_from(problems);
     }

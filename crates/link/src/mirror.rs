@@ -168,9 +168,9 @@ impl Target {
             tracing::info!("--map, --acl or --ephemerals has changed, starting a full sync");
             // The next full sync still has to know how far the target has come.
             if !state.is_syncing() {
-                cursor_text(&state.place).clone_into(&mut state.head);
+                cursor_text(&state.cursor).clone_into(&mut state.head);
             }
-            state.place = Value::Null;
+            state.cursor = Value::Null;
             // A new subtree inherits the ownership of the old one that contains it.
             let inherited = |to: &String| {
                 let mut before = state.theirs.iter();
@@ -240,12 +240,12 @@ impl Target {
 
     /// Returns the last acknowledged cursor, or `None` while a full sync is incomplete.
     pub fn cursor(&self) -> Option<&Value> {
-        Some(&self.stored.place).filter(|place| !place.is_null())
+        Some(&self.stored.cursor).filter(|place| !place.is_null())
     }
 
     /// Returns the cursor after all changes in flight.
     pub fn last_cursor(&self) -> &Value {
-        &self.next.place
+        &self.next.cursor
     }
 
     /// Returns the last acknowledged state.

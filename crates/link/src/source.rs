@@ -34,7 +34,7 @@ pub struct ChangeBatch {
     /// The ensembles that the changes passed through before they reached the source.
     pub origins: Vec<String>,
     /// The cursor after the changes.
-    pub place: Value,
+    pub cursor: Value,
     /// Set if a switchover is waiting for this cursor to be checkpointed.
     pub is_urgent: bool,
 }
@@ -347,7 +347,7 @@ impl Batcher {
             let has_other_origins = batch.origins != self.origins(&change);
             if count > 0 && (is_full || is_half_full || is_acl || has_other_origins) {
                 // The origins that are known now also hold for the earlier cursor.
-                batch.place = self.cursor();
+                batch.cursor = self.cursor();
                 batches.push(std::mem::take(&mut batch));
                 bytes = 0;
             }
@@ -370,7 +370,7 @@ impl Batcher {
             }
             self.cursor = place;
         }
-        batch.place = self.cursor();
+        batch.cursor = self.cursor();
         batches.push(batch);
         Ok(batches)
     }
@@ -480,7 +480,7 @@ mod tests {
             ]
         );
         // An ACL change is attributed by its session, also after a restart.
-        let place = batches.last().map(|batch| &batch.place);
+        let place = batches.last().map(|batch| &batch.cursor);
         assert_eq!(place.map(cursor_text), Some("0x4"));
         let mut batcher = Batcher::new("C", place);
         let batches = batcher.split(vec![event("0x5", 9, "acl", "/c", "")].into_iter());
@@ -503,7 +503,7 @@ mod tests {
         let batches = batcher.split(events.into_iter()).expect("they are right");
         assert_eq!(paths(&batches), [(vec!["/a"], &[][..])]);
         assert_eq!(
-            batches.last().map(|batch| cursor_text(&batch.place)),
+            batches.last().map(|batch| cursor_text(&batch.cursor)),
             Some("0x3")
         );
     }
@@ -526,7 +526,7 @@ mod tests {
         let batches = batcher.split(events.into_iter()).expect("they are right");
         let sizes: Vec<_> = batches
             .iter()
-            .map(|batch| (batch.changes.len(), cursor_text(&batch.place)))
+            .map(|batch| (batch.changes.len(), cursor_text(&batch.cursor)))
             .collect();
         assert_eq!(
             sizes,

@@ -345,7 +345,7 @@ impl Switchover<'_> {
                 "the link has not completed its full sync: wait until `zooid link status` shows `runs`"
             );
         }
-        if link.state.place.get("topics").is_some() {
+        if link.state.cursor.get("topics").is_some() {
             bail!(
                 "the link runs through Kafka: stop the clients that write, wait until `zooid link verify` succeeds, \
                  then run `zooid link promote --force`"

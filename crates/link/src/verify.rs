@@ -226,7 +226,7 @@ impl<'a> Verifier<'a> {
             // The state is read after the nodes, so it bounds the changes that they can reflect.
             let state = status::read(self.target, &self.name).await?.state;
             let changed = self
-                .advance(cursor_zxid(&state.place).max(state.until))
+                .advance(cursor_zxid(&state.cursor).max(state.until))
                 .await?;
             for difference in differences {
                 match changed.contains(&difference.path) {
@@ -263,8 +263,8 @@ impl<'a> Verifier<'a> {
                     let mut record = |path: &str| _ = changed.insert(path.to_owned());
                     self.fingerprints.apply(change, &mut record)?;
                 }
-                if batch.place != self.cursor {
-                    (self.cursor, last_progress) = (batch.place, Instant::now());
+                if batch.cursor != self.cursor {
+                    (self.cursor, last_progress) = (batch.cursor, Instant::now());
                 }
             }
         }
@@ -291,7 +291,7 @@ pub(crate) async fn wait_for_link(
     let start = Instant::now();
     loop {
         let link = status::read(target, name).await?;
-        if cursor_covers(&link.state.place, zxid) {
+        if cursor_covers(&link.state.cursor, zxid) {
             return Ok(true);
         }
         if !link.is_running() {
@@ -300,7 +300,7 @@ pub(crate) async fn wait_for_link(
         if start.elapsed() > timeout {
             bail!(
                 "the link is at {:?} and has not reached {zxid:#x} within {} s: see `zooid link status` and the link's log",
-                cursor_text(&link.state.place),
+                cursor_text(&link.state.cursor),
                 timeout.as_secs()
             );
         }

@@ -36,7 +36,8 @@ pub struct State {
     /// The ensembles that the changes in this transaction have passed through, including the source.
     pub origins: Vec<String>,
     /// The cursor to resume from; null while a full sync is incomplete. See [`cursor_text`].
-    pub place: Value,
+    #[serde(rename = "place")]
+    pub cursor: Value,
     /// Changes up to this source zxid may already be in the target, although they follow the cursor.
     #[serde(skip_serializing_if = "is_default")]
     pub until: i64,
@@ -75,7 +76,7 @@ impl Default for State {
             version: FORMAT_VERSION,
             from: String::new(),
             origins: Vec::new(),
-            place: Value::Null,
+            cursor: Value::Null,
             until: 0,
             time: 0,
             heard: 0,
@@ -174,12 +175,12 @@ impl State {
 
     /// Returns whether a full sync is in progress. The link does not read the source meanwhile.
     pub fn is_syncing(&self) -> bool {
-        self.place.is_null()
+        self.cursor.is_null()
     }
 
     /// Returns the replication lag. It is at least as long as the link has been cut off.
     pub fn lag(&self) -> Lag {
-        let (head, applied) = (parse_id(&self.head).unwrap_or(0), cursor_zxid(&self.place));
+        let (head, applied) = (parse_id(&self.head).unwrap_or(0), cursor_zxid(&self.cursor));
         // Each epoch counts from 0, and the length of earlier epochs is unknown.
         let is_later_epoch = head >> 32 > applied >> 32;
         let transactions = match is_later_epoch {

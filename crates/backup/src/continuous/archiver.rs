@@ -242,7 +242,7 @@ impl<H: ArchiverHost> TimelineRound<'_, H> {
 
     /// Verifies another writer's progress, fills its gaps from the local log, and releases the log that is archived.
     async fn watch(&mut self, head: &TimelineHead) -> Result<(), BackupError> {
-        let mark = &head.checkpoint.mark;
+        let mark = &head.checkpoint.progress;
         // Listings back off, except while the end of the timeline is not known to be restorable.
         let must_list = self.tracked.start_watch(head);
         if must_list {
@@ -272,7 +272,7 @@ impl<H: ArchiverHost> TimelineRound<'_, H> {
         // A member without a key must not take the lease of an encrypted timeline. Keys are recorded before their first use, so
         // the checkpoint alone does not prove encryption: the claim fails only if the newest objects are encrypted.
         if head.is_key_missing(self.host.keys()) {
-            let (inventory, mark) = (&mut self.tracked.inventory, &head.checkpoint.mark);
+            let (inventory, mark) = (&mut self.tracked.inventory, &head.checkpoint.progress);
             inventory
                 .refresh(self.host, mark.zxid, mark.time_ms)
                 .await?;

@@ -67,7 +67,7 @@ impl TimelineHead {
 
     /// The last archived zxid.
     pub(super) fn zxid(&self) -> i64 {
-        self.checkpoint.mark.zxid
+        self.checkpoint.progress.zxid
     }
 
     /// The zxid of the newest snapshot, or 0 if the checkpoint records none.
@@ -98,7 +98,7 @@ impl TimelineHead {
     /// Returns the checkpoint with which a process claims the lease. It changes only the writer.
     pub(super) fn claim(&self, member: &BackupMember, writer_id: i64) -> StoredCheckpoint {
         let mut claim = self.checkpoint.clone();
-        claim.mark.member.clone_from(&member.name);
+        claim.progress.member.clone_from(&member.name);
         claim.writer_id = Some(writer_id);
         claim
     }
@@ -134,7 +134,7 @@ impl TimelineHead {
         {
             return Some(earlier.reopened());
         }
-        let after_ms = self.checkpoint.mark.time_ms;
+        let after_ms = self.checkpoint.progress.time_ms;
         Some(Predecessor::new(&self.timeline, after, after_ms))
     }
 }
@@ -187,7 +187,7 @@ pub(super) fn other_writer<'a>(
         return None;
     }
     let is_from_other_ensemble = |head: &&TimelineHead| {
-        let written_ms = head.checkpoint.mark.time_ms;
+        let written_ms = head.checkpoint.progress.time_ms;
         match head.relation {
             Relation::Foreign => {
                 // A foreign timeline that ended before `own` began is only a former history, as after a restore, unless it is a
@@ -212,7 +212,7 @@ pub(super) fn other_writer<'a>(
         .iter()
         .filter(|it| it.timeline != *own && it.is_open() && !it.checkpoint.is_from_tool())
         .filter(is_from_other_ensemble)
-        .max_by_key(|it| it.checkpoint.mark.time_ms)
+        .max_by_key(|it| it.checkpoint.progress.time_ms)
 }
 
 /// Returns where the archived history of `member` ends, for a timeline that it begins. A restore or a loss of all

@@ -152,18 +152,18 @@ impl WriterLease {
         checkpoint: &StoredCheckpoint,
         member: &BackupMember,
     ) -> Option<i64> {
-        let archived = checkpoint.mark.zxid;
+        let archived = checkpoint.progress.zxid;
         let previous = self.observed.as_ref().and_then(|it| it.checkpoint.as_ref());
         let is_same_writer = |previous: &StoredCheckpoint| {
             previous.writer_id == checkpoint.writer_id
-                && previous.mark.member == checkpoint.mark.member
+                && previous.progress.member == checkpoint.progress.member
         };
         match (&mut self.unarchived, previous) {
             // The same writer still holds the lease, and still lacks the commit that is being watched.
             (Some(commit), Some(previous))
                 if archived < commit.zxid && is_same_writer(previous) && is_held(checkpoint) =>
             {
-                let is_renewed = checkpoint.mark.time_ms > previous.mark.time_ms;
+                let is_renewed = checkpoint.progress.time_ms > previous.progress.time_ms;
                 if is_renewed {
                     commit.renewals += 1;
                 }
@@ -212,7 +212,7 @@ fn takeover_delay_ms(
         return timing.long_lease_ms();
     };
     // A connected writer may only be slow, and gets the long lease. Any other has probably crashed, and gets the short one.
-    let is_writer_connected = member.connected.contains(&checkpoint.mark.member);
+    let is_writer_connected = member.connected.contains(&checkpoint.progress.member);
     // In a server both rules apply, so `is_long` equals `is_writer_connected`.
     let is_long = match is_writer_connected {
         true => Rule::ConnectedWriterIsAwaited.applies(),
@@ -226,7 +226,7 @@ fn takeover_delay_ms(
         timing.short_lease_ms()
     };
     // A member without the unarchived log would leave a gap, so it lets the others go first, if any other may write.
-    let leaves_gap = !member.is_only_writer && !member.has_log_after(checkpoint.mark.zxid);
+    let leaves_gap = !member.is_only_writer && !member.has_log_after(checkpoint.progress.zxid);
     match leaves_gap && Rule::MemberWithLogGoesFirst.applies() {
         true => lease_ms + timing.deferral_ms(),
         false => lease_ms,

@@ -183,7 +183,7 @@ fn a_writer_resumes_after_new_keys_or_an_older_checkpoint() {
     ));
 
     let mut older = written_by(OWN_ID);
-    older.checkpoint.mark.time_ms -= 1;
+    older.checkpoint.progress.time_ms -= 1;
     assert!(matches!(step(&mut writing(), &older), RoundStep::Resume));
 
     let mut machine = on_standby();

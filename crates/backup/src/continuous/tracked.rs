@@ -176,7 +176,7 @@ impl TrackedTimeline {
         // too, so it must not continue from its position in memory.
         if let WriterState::Writing(writer) = &self.state
             && self.has_written(stored)
-            && stored.mark.time_ms < writer.checkpoint_ms
+            && stored.progress.time_ms < writer.checkpoint_ms
             && Rule::OlderCheckpointIsResumed.applies()
         {
             self.restart_writer();
@@ -357,7 +357,7 @@ impl TrackedTimeline {
             true => 0,
             false => self.inventory.restorable_limit_ms().unwrap_or(i64::MAX),
         };
-        Some(head.checkpoint.mark.restorable_ms.min(limit_ms))
+        Some(head.checkpoint.progress.restorable_ms.min(limit_ms))
     }
 
     /// Records that this process has stored its claim. The next round reads it back.
@@ -478,7 +478,7 @@ impl TrackedTimeline {
         let (own, timing) = (self.timeline(), self.options.timing());
         let reported = findings.other_writer.as_ref().map(|(timeline, _)| timeline);
         findings.other_writer = head::other_writer(others, own, reported, member, previous, timing)
-            .map(|it| (it.timeline.clone(), it.checkpoint.mark.time_ms));
+            .map(|it| (it.timeline.clone(), it.checkpoint.progress.time_ms));
         head::older_twin(others, own, previous).map(|it| it.timeline.clone())
     }
 }

@@ -84,15 +84,15 @@ impl TimelineWriter {
             true => 0,
             // The previous writer still owed a snapshot. Its lower bound is unknown, so only one from the checkpoint onwards is
             // safe.
-            false => checkpoint.mark.zxid,
+            false => checkpoint.progress.zxid,
         };
         TimelineWriter {
             options,
             position: checkpoint.position(),
             keys,
-            time_ms: checkpoint.mark.time_ms,
-            restorable_ms: checkpoint.mark.restorable_ms,
-            checkpoint_ms: checkpoint.mark.time_ms,
+            time_ms: checkpoint.progress.time_ms,
+            restorable_ms: checkpoint.progress.restorable_ms,
+            checkpoint_ms: checkpoint.progress.time_ms,
             min_snapshot_zxid,
             unmerged: None,
             retention_due_ms: now_ms + FIRST_RETENTION_DELAY_MS,

@@ -63,7 +63,7 @@ pub(crate) async fn read(
 /// Returns the legacy checkpoint with the higher zxid. `mark` may have been replaced after its lock expired.
 fn latest_legacy(mark: Option<&Checkpoint>, format_1: Option<&Checkpoint>) -> Option<Checkpoint> {
     let candidates = mark.into_iter().chain(format_1);
-    candidates.max_by_key(|(it, _)| it.mark.zxid).cloned()
+    candidates.max_by_key(|(it, _)| it.progress.zxid).cloned()
 }
 
 fn file_name(name: &str) -> String {

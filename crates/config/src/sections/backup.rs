@@ -11,7 +11,7 @@ part! {
     /// The continuous backup of committed transactions.
     BackupConfig(v, place: String) {
         /// The backup location: a directory or an object store URL.
-        place: String = place,
+        location: String = place,
         /// Which member writes the backup.
         archiver: BackupWriterChoice = archiver(v),
         /// The file with the public keys for encryption. `None` disables encryption.

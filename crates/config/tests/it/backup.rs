@@ -22,7 +22,7 @@ fn only_the_location_is_required() {
     let (backup, warnings) = load("backup.place= s3://backups/zk \r\n").unwrap();
     assert_eq!(warnings, "");
     let backup = backup.unwrap();
-    assert_eq!(backup.place, "s3://backups/zk");
+    assert_eq!(backup.location, "s3://backups/zk");
     assert_eq!(backup.archiver, BackupWriterChoice::Any);
     assert_eq!(backup.key_file, None);
     assert_eq!(backup.interval_ms, 5000);

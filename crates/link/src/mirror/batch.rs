@@ -68,7 +68,7 @@ pub(crate) enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AclStep {
     /// Changes only the ACL.
-    Alone,
+    Standalone,
     /// Sets the [transitional ACL](zooid_subtree::acl::transitional), which also proves the permission to set ACLs.
     BeforeData,
     AfterData,

@@ -397,7 +397,9 @@ fn writes(nodes: &StagedNodes, differences: Vec<Difference>) -> impl Iterator<It
                 data: node.data.map(Vec::from),
                 acl: None,
             },
-            (DifferenceKind::Acl, Some(node)) => Action::Acl(node.acl.to_vec(), AclStep::Alone),
+            (DifferenceKind::Acl, Some(node)) => {
+                Action::Acl(node.acl.to_vec(), AclStep::Standalone)
+            }
             _ => {
                 deletes.push(path);
                 continue;

@@ -150,7 +150,7 @@ impl Target {
             next.origins.clone_from(origins);
         }
         if let Some(place) = &batch.cursor {
-            next.place.clone_from(place);
+            next.cursor.clone_from(place);
             // A cursor without changes comes from a heartbeat, so the target has caught up to it.
             if batch.changes == 0 && cursor_zxid(place) > parse_id(&next.head).unwrap_or(0) {
                 cursor_text(place).clone_into(&mut next.head);
@@ -243,7 +243,7 @@ impl Target {
         }
         self.next_version = version;
         let (stored, next) = (self.stored.clone(), &mut self.next);
-        (next.place, next.time, next.origins) = (stored.place, stored.time, stored.origins);
+        (next.cursor, next.time, next.origins) = (stored.cursor, stored.time, stored.origins);
         (next.applied, next.conflicts) = (stored.applied, stored.conflicts);
         // Only the first unapplied multi failed for a reason of its own.
         let mut unapplied = unapplied.into_iter().map(|(response, _)| response);
@@ -408,11 +408,12 @@ impl Target {
                     self.flush().await?;
                     let restricted = transitional(&current, acl);
                     // A replayed create can find a later ACL of the source, which the link may not change.
-                    let is_optional =
-                        self.replay_until != 0 && step != AclStep::Alone && restricted.is_none();
+                    let is_optional = self.replay_until != 0
+                        && step != AclStep::Standalone
+                        && restricted.is_none();
                     let acl = match step {
                         AclStep::BeforeData => restricted.as_deref().unwrap_or(&current),
-                        AclStep::Alone | AclStep::AfterData => acl,
+                        AclStep::Standalone | AclStep::AfterData => acl,
                     };
                     let client = match is_optional {
                         true => &expecting_denial(&self.client),

@@ -70,7 +70,7 @@ impl Target {
                 if let Some(node) = self.expiring.get_mut(&path) {
                     node.acl.clone_from(&acl);
                 }
-                writes.push(Write::new(path, Action::Acl(acl, AclStep::Alone)));
+                writes.push(Write::new(path, Action::Acl(acl, AclStep::Standalone)));
             }
             Kind::Delete => {
                 self.expiring.remove(&path);

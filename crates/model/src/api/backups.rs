@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 pub struct Backups {
     /// The backup location; null if no backup is configured.
     #[schema(required)]
-    pub place: Option<String>,
+    #[serde(rename = "place")]
+    pub location: Option<String>,
     /// `well`, or a description of the problem.
     pub health: String,
     /// Present if a backup is configured.

@@ -175,7 +175,8 @@ pub struct StreamEnd {
     /// The reason.
     pub detail: String,
     /// The cursor to resume from.
-    pub place: String,
+    #[serde(rename = "place")]
+    pub cursor: String,
     /// Whether this server no longer has the changes after the cursor.
     pub too_old: bool,
     /// `diverged` if the cursor belongs to another history.

@@ -76,7 +76,8 @@ pub struct LinkProgress {
     pub failed: bool,
     /// The checkpoint from which it resumes; null until the first full sync completes.
     #[schema(required)]
-    pub place: Option<RawJson>,
+    #[serde(rename = "place")]
+    pub cursor: Option<RawJson>,
 }
 
 /// A subtree that rejects writes.

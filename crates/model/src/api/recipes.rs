@@ -63,7 +63,8 @@ pub struct RecipeMember {
     /// Its node.
     pub node: String,
     /// Its position, from 0.
-    pub place: usize,
+    #[serde(rename = "place")]
+    pub position: usize,
     /// Whether it holds the lock, lease or leadership. Absent in recipes without waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

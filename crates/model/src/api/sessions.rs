@@ -99,5 +99,6 @@ pub struct QueuePosition {
     /// The session's node.
     pub node: String,
     /// The position, from 0.
-    pub place: usize,
+    #[serde(rename = "place")]
+    pub position: usize,
 }

@@ -80,7 +80,7 @@ impl<'a> Destination<'a> {
         checkpoint: StoredCheckpoint,
         history: EpochHistory,
     ) -> anyhow::Result<()> {
-        let (keys, zxid) = (self.keys, checkpoint.mark.zxid);
+        let (keys, zxid) = (self.keys, checkpoint.progress.zxid);
         let details = CheckpointDetails {
             history,
             keys,
@@ -88,7 +88,7 @@ impl<'a> Destination<'a> {
         };
         archive.write_details(timeline, checkpoint, details).await?;
         if let Some(line) = self.superseded
-            && let Some(mark) = line.mark.as_ref().filter(|mark| mark.zxid <= zxid)
+            && let Some(mark) = line.progress.as_ref().filter(|mark| mark.zxid <= zxid)
         {
             (archive.write_final_checkpoint(&line.timeline, mark, timeline)).await?;
         }
@@ -97,7 +97,7 @@ impl<'a> Destination<'a> {
 }
 
 fn server_writing(line: &TimelineEntry) -> Option<&TimelineCheckpoint> {
-    let mark = line.mark.as_ref()?;
+    let mark = line.progress.as_ref()?;
     (!mark.member.starts_with(TOOL_WRITER) && now_ms() - mark.time_ms < ACTIVE_WRITER_MS)
         .then_some(mark)
 }

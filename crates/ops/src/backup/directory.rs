@@ -389,7 +389,7 @@ impl Upload<'_> {
             member: TOOL_WRITER.to_owned(),
         };
         // Never move the checkpoint back: a server may be writing this timeline too.
-        let known = self.to.previous.and_then(|line| line.mark.as_ref());
+        let known = self.to.previous.and_then(|line| line.progress.as_ref());
         if known.is_none_or(|known| known.zxid <= mark.zxid && known.time_ms <= mark.time_ms) {
             let fingerprint = TxnFingerprint::find(dirs, mark.zxid)?;
             let checkpoint = StoredCheckpoint::new(mark, fingerprint);

@@ -87,8 +87,11 @@ pub(super) async fn back_up(
     let member = format!("{TOOL_WRITER} {address}");
     let catalog = archive.catalog().await?;
     let own = catalog.timelines.iter().rev().find(|line| {
-        let is_same =
-            line.mark.as_ref().is_some_and(|mark| mark.member == member) && !line.is_continued();
+        let is_same = line
+            .progress
+            .as_ref()
+            .is_some_and(|mark| mark.member == member)
+            && !line.is_continued();
         let last = line.snapshots.last();
         is_same && line.pieces.is_empty() && last.is_some_and(|last| last.upto() <= snapshot.zxid)
     });

@@ -171,7 +171,7 @@ impl TimelineSummary {
             } else {
                 &line.gaps
             }),
-            checkpoint: line.mark.as_ref().map(|mark| CheckpointSummary {
+            checkpoint: line.progress.as_ref().map(|mark| CheckpointSummary {
                 zxid: HexId(mark.zxid),
                 time_ms: mark.time_ms,
                 member: mark.member.clone(),

@@ -241,7 +241,7 @@ impl Queue {
                 },
                 claimed_name,
                 raw,
-                mark: hex(),
+                claim_id: hex(),
                 monitor: None,
             }),
             runtime: Handle::current(),
@@ -330,7 +330,7 @@ impl Item {
     pub async fn fence(&self) -> Result<i64, Error> {
         let (taken, path) = (self.claim(), self.path());
         match with_retries(|| taken.client.get(&path)).await {
-            Ok((Some(data), stat)) if data == taken.mark.as_bytes() => Ok(stat.czxid),
+            Ok((Some(data), stat)) if data == taken.claim_id.as_bytes() => Ok(stat.czxid),
             Err(error) if !error.is_no_node() => Err(error.into()),
             _ => Err(Error::Lost {
                 path,
@@ -397,7 +397,7 @@ struct ItemClaim {
     /// The raw data of the item's node.
     raw: Vec<u8>,
     /// The unique data of the mark.
-    mark: String,
+    claim_id: String,
     /// Confirms that the mark exists. While this is `None`, the mark's create may still be in
     /// flight.
     monitor: Option<OwnershipMonitor>,
@@ -450,7 +450,7 @@ impl ItemClaim {
 
     fn create_marker<'a>(&'a self, path: &'a str) -> Op<'a> {
         let acl = &self.paths.acl;
-        Op::create(path, self.mark.as_str(), acl, CreateMode::Ephemeral)
+        Op::create(path, self.claim_id.as_str(), acl, CreateMode::Ephemeral)
     }
 
     /// Runs a multi that creates the mark. Operations from index `first` create nodes whose parents
@@ -515,7 +515,7 @@ impl ItemClaim {
             settled.and(found)
         });
         match found.await {
-            Ok((data, _)) => Ok(data.as_deref() == Some(self.mark.as_bytes())),
+            Ok((data, _)) => Ok(data.as_deref() == Some(self.claim_id.as_bytes())),
             Err(error) if error.is_no_node() => Ok(false),
             Err(error) => Err(error),
         }

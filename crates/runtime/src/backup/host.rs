@@ -124,7 +124,7 @@ impl ArchiverHost for ServerHost {
         checkpoint: StoredCheckpoint,
         details: CheckpointDetails,
     ) -> Result<(), BackupError> {
-        disk_space::check(&self.config.place, &self.server)?;
+        disk_space::check(&self.config.location, &self.server)?;
         self.archive
             .append_checkpoint(timeline, checkpoint, details)
             .await
@@ -154,7 +154,7 @@ impl ArchiverHost for ServerHost {
         after: i64,
         upto: i64,
     ) -> Result<LogUpload, BackupError> {
-        disk_space::check(&self.config.place, &self.server)?;
+        disk_space::check(&self.config.location, &self.server)?;
         // The cursor saves a search in the log files, if this read continues the previous one.
         let mut cursor = match self.transfers.cursor.take() {
             Some((zxid, position)) if zxid == after => Some(position),
@@ -181,7 +181,7 @@ impl ArchiverHost for ServerHost {
         timeline: &Timeline,
         request: SnapshotRequest,
     ) -> Result<Option<BackupObject>, BackupError> {
-        disk_space::check(&self.config.place, &self.server)?;
+        disk_space::check(&self.config.location, &self.server)?;
         let upload = &mut self.transfers.snapshot;
         let stored = upload
             .advance(

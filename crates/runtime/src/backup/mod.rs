@@ -68,7 +68,7 @@ impl Server {
 /// Opens the configured backup location without reading or writing it.
 pub fn open(config: &BackupConfig) -> Result<Archive, BackupError> {
     let keys = EncryptionKeys::read(config.key_file.as_deref())?;
-    let archive = Archive::open(&config.place, keys)?;
+    let archive = Archive::open(&config.location, keys)?;
     Ok(match config.is_compressed {
         true => archive,
         false => archive.without_compression(),
@@ -171,7 +171,7 @@ fn warn_about_location(archive: &Archive, config: &BackupConfig, server: &Server
     if let Some(warning) = archive.warning() {
         tracing::warn!(warning, "backup credentials are ignored");
     }
-    if let Some(dir) = disk_space::on_data_disk(&config.place, &server.dirs) {
+    if let Some(dir) = disk_space::on_data_disk(&config.location, &server.dirs) {
         tracing::warn!(
             dir = %dir.display(),
             "the backup shares the data disk, so one disk failure loses both; copy it elsewhere"

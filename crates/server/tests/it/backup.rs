@@ -471,7 +471,10 @@ async fn another_member_takes_over() {
     client.close().await;
     let catalog = eventually(&place, "the first node", reaches(first)).await;
     let writer = |catalog: &Catalog| {
-        let mark = catalog.timelines.last().and_then(|line| line.mark.clone());
+        let mark = catalog
+            .timelines
+            .last()
+            .and_then(|line| line.progress.clone());
         mark.and_then(|mark| mark.member.parse::<usize>().ok())
     };
     let before = writer(&catalog).expect("a mark");

@@ -129,7 +129,11 @@ pub(super) fn at_end(world: &mut World) {
         .flat_map(|it| it.snapshots.values().chain(it.segments.values()));
     let marks = stored.iter().filter_map(|(timeline, it)| {
         let (checkpoint, _) = it.checkpoint.clone()?;
-        Some((timeline.clone(), checkpoint.mark, checkpoint.continued_in))
+        Some((
+            timeline.clone(),
+            checkpoint.progress,
+            checkpoint.continued_in,
+        ))
     });
     let catalog = Catalog::new(objects.cloned(), marks.collect(), Vec::new());
     let read = |timeline: &_| {

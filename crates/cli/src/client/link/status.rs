@@ -121,7 +121,7 @@ fn json(link: &LinkStatus) -> LinkJson<'_> {
         runs: link.is_running(),
         from: &state.from,
         map: &state.map,
-        place: &state.place,
+        place: &state.cursor,
         head: &state.head,
         lag_ms: lag.ms,
         lag_transactions: lag.transactions,

@@ -140,7 +140,7 @@ impl LocationArgs {
             member,
             configured_backup: config
                 .backup
-                .map(|backup| backup.place)
+                .map(|backup| backup.location)
                 .filter(|_| self.backup.is_none()),
             audit_log: config.audit.file.filter(|_| config.audit.enabled),
             origin: Some(origin),

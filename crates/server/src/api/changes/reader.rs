@@ -340,7 +340,7 @@ pub(super) fn is_ahead_of(cursor: Cursor, last: i64) -> bool {
 pub(super) fn end_event(error: &StreamError, cursor: &str) -> Bytes {
     let end = StreamEnd {
         detail: error.to_string(),
-        place: cursor.to_owned(),
+        cursor: cursor.to_owned(),
         too_old: error.is_permanent(),
         cause: error.cause(),
         next: match error {

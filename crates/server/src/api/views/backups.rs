@@ -116,7 +116,7 @@ pub(super) fn show(
         _ => finding.unwrap_or_else(|| "well".to_owned()),
     };
     wire::Backups {
-        place: Some(config.place.clone()),
+        location: Some(config.location.clone()),
         health,
         status: Some(BackupStatus {
             age_ms,

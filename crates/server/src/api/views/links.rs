@@ -187,7 +187,7 @@ fn describe(node: &LinkNode, data: Option<&[u8]>, is_recent: bool) -> Link {
                 .filter(|time| *time != 0),
             applied: Some(state.applied),
             copies: Some(state.copies),
-            place: (!state.is_syncing()).then(|| (&state.place).into()),
+            cursor: (!state.is_syncing()).then(|| (&state.cursor).into()),
             from: Some(state.from).filter(|id| !id.is_empty()),
             map: state.map,
             conflicts: state.conflicts,

@@ -293,7 +293,7 @@ impl<'a> RecipeScan<'a> {
     fn member(&self, tree: &Tree, path: &str, name: &str, place: usize) -> RecipeMember {
         let mut shown = RecipeMember {
             node: join(path, name),
-            place,
+            position: place,
             ..RecipeMember::default()
         };
         // The node may have been deleted since the scan.

@@ -208,7 +208,7 @@ fn queue_positions(
                 by: by.to_owned(),
                 path: path.to_owned(),
                 node: format!("{path}/{}", place.name),
-                place: at,
+                position: at,
             });
         }
     }
