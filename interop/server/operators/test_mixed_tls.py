@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -12,7 +13,7 @@ from harness.expect import eventually, require
 from harness.plugin import zooid_only
 from harness.server import ZOOID
 
-from .test_limits import says, succeeds
+from .test_limits import says, succeeds, zooid
 
 pytestmark = pytest.mark.namespaces
 
@@ -77,6 +78,18 @@ def test_top_sends_its_credential_to_other_hosts_only_over_tls(folder):
         top = json.loads(succeeds("top", "--once", "--json", "--interval", "100ms", "--config", local.config))
         addresses = {member["id"]: member["address"] for member in top["members"] if not member.get("error")}
         assert addresses == {1: f"{local.host}:2181"} | {it.sid: f"{it.host}:{TLS_PORT}" for it in others}
+
+
+@zooid_only
+def test_a_given_credential_reaches_the_members_only_over_tls(folder):
+    with three_hosts(folder) as ensemble:
+        config = ["--config", ensemble.members[0].config]
+        succeeds("admin", "add", "ann", "--output", f"{folder}/ann.token", *config)
+        Path(folder, "auth").write_text("digest:ann:secret\n")
+        for credential in (["--admin-file", f"{folder}/ann.token"], ["--auth-file", f"{folder}/auth"]):
+            status = json.loads(zooid("status", "--json", *credential, *config).stdout)
+            addresses = [member["address"] for member in status["members"] if member["presence"] == "up"]
+            assert addresses == [f"{member.host}:{TLS_PORT}" for member in ensemble.members]
 
 
 @zooid_only

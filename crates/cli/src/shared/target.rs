@@ -115,8 +115,15 @@ impl<'a> Target<'a> {
                     locate::local_member(config, connection.security.tls)?
             }
             None => {
-                connection.servers =
-                    locate::members(file, config.as_ref(), &mut connection.security.tls)?
+                // SASL proves a password without sending it.
+                let sends_secret =
+                    !connection.auth.is_empty() || connection.security.administrator().is_some();
+                connection.servers = locate::members(
+                    file,
+                    config.as_ref(),
+                    &mut connection.security.tls,
+                    sends_secret,
+                )?
             }
         }
         connection.servers_origin = SettingOrigin::Flag;
@@ -130,7 +137,7 @@ impl<'a> Target<'a> {
         if let Some(file) = self
             .config
             .filter(|it| it.is_file() && connection.security.tls.is_none())
-            && let Ok(members) = locate::members(file, read_config(file).as_ref(), &mut tls)
+            && let Ok(members) = locate::members(file, read_config(file).as_ref(), &mut tls, false)
             && hosts::parse(&connection.servers)
                 .is_ok_and(|all| all.iter().all(|one| members.split(',').any(|it| it == one)))
         {

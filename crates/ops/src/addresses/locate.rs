@@ -33,8 +33,8 @@ pub fn local_member(config: Config, tls: Option<Tls>) -> anyhow::Result<(String,
     Ok(Administrator::local(config, tls)?.into_session_settings())
 }
 
-/// Returns the connect string of the members that `file` leads to. If only TLS reaches them all, the member's own
-/// stores are the default for `tls`.
+/// Returns the connect string of the members that `file` leads to. The member's own stores are the default for `tls`
+/// if only TLS reaches them all, or if the connection `sends_secret` and other hosts accept TLS.
 ///
 /// # Errors
 /// The file is invalid or names no client port, or its stores are needed and unreadable.
@@ -42,16 +42,15 @@ pub fn members(
     file: &Path,
     config: Option<&Config>,
     tls: &mut Option<Tls>,
+    sends_secret: bool,
 ) -> anyhow::Result<String> {
     let found = hosts::from_file(file).map_err(anyhow::Error::msg)?;
-    let is_local_only = config
-        .and_then(|it| it.client_port_address.as_deref())
-        .is_some_and(is_loopback)
-        && found.secure_hosts.len() > 1
-        && found
-            .secure_hosts
-            .iter()
-            .any(|it| !is_loopback(host_of(it)));
+    let has_remote_tls = found.secure_hosts.len() > 1
+        && (found.secure_hosts.iter()).any(|it| !is_loopback(host_of(it)));
+    let is_local_only = has_remote_tls
+        && config
+            .and_then(|it| it.client_port_address.as_deref())
+            .is_some_and(is_loopback);
     if tls.is_none() && (is_local_only || found.secure_hosts.len() > found.hosts.len()) {
         // A standalone server's file does not have the name in its certificate.
         let unverified = if found.membership.members.is_empty() {
@@ -73,6 +72,16 @@ pub fn members(
             ),
             own => *tls = own.ok(),
         }
+    }
+    if tls.is_none() && sends_secret {
+        if let Some(config) = config {
+            *tls = member_tls::for_other_hosts(config, String::new(), None)?.map(|(_, tls)| tls);
+        }
+        ensure!(
+            tls.is_some() || !has_remote_tls,
+            "{} has a TLS port, so your credential is not sent in plaintext: pass --tls-ca FILE or --tls",
+            file.display()
+        );
     }
     let addresses = if tls.is_some() && !found.secure_hosts.is_empty() {
         found.secure_hosts

@@ -56,7 +56,7 @@ fn with_listed_name(config: &Config, own_host: String, tls: Tls) -> Tls {
 /// settings that leave only the connections to `own_host` in plaintext. Returns `None` if no connection can or need use TLS.
 ///
 /// There is no fallback to plaintext, even if the member's stores cannot serve a client: the network would see the administrator's secret.
-pub(super) fn for_other_hosts(
+pub(crate) fn for_other_hosts(
     config: &Config,
     own_host: String,
     given: Option<Tls>,
