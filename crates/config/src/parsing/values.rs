@@ -181,7 +181,7 @@ impl Values {
             return self.warn(WarningSeverity::Note, Some(&origin), None, text);
         }
         let text = format!(
-            "has no effect, as in Apache ZooKeeper: {mark}, which belongs to this key; save it without"
+            "has no effect, as in Apache ZooKeeper: {mark}, which belongs to this key; save it without the mark"
         );
         self.warn(
             WarningSeverity::Danger,
@@ -365,9 +365,15 @@ impl Values {
     }
 
     fn note_miscased(&mut self, name: &str, text: &str, origin: &ValueOrigin) {
-        if let Some(key) =
-            requirement_named(strip_bom(name).unwrap_or(name)).filter(|_| !means_off(text))
-        {
+        let requirement =
+            requirement_named(strip_bom(name).unwrap_or(name)).filter(|_| !means_off(text));
+        // Without such a line, data is elsewhere or a port is open to all. A missing `dataDir` has its own error.
+        let hidden_location = strip_bom(name).and_then(lookup::find).filter(|spec| {
+            let is_location = matches!(spec.kind, ValueType::Path | ValueType::Host);
+            is_location && spec.key != Key::DataDir
+                || matches!(spec.key, Key::BackupPlace | Key::Server)
+        });
+        if let Some(key) = requirement.or(hidden_location.map(|spec| spec.key)) {
             let (name, text, origin) = (name.to_owned(), text.to_owned(), origin.clone());
             self.miscased.push((key, Value { name, text, origin }));
         }
@@ -378,7 +384,7 @@ impl Values {
         for (key, value) in std::mem::take(&mut self.miscased) {
             if !(self.text(key)).is_some_and(|it| it.eq_ignore_ascii_case(&value.text)) {
                 let text = match strip_bom(&value.name) {
-                    Some(_) => "a byte order mark belongs to this key, so it would not be enforced: save the file without one".to_owned(),
+                    Some(_) => "a byte order mark belongs to this key, so it would not be enforced: save the file without the mark, or remove the line".to_owned(),
                     None => format!(
                     "keys are case-sensitive, so this would not be enforced: write {}, or remove it",
                     key.spec().name

@@ -47,6 +47,8 @@ impl BackupConfig {
         let place = v.text(Key::BackupPlace).unwrap_or_default();
         let place = java_trim(&place).to_owned();
         if !place.is_empty() {
+            // A directory or prefix in UTF-8 would silently become another one.
+            path(v, Key::BackupPlace);
             return Some(BackupConfig::read(v, place));
         }
         let others = [

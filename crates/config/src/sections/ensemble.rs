@@ -433,7 +433,7 @@ fn dynamic_file(v: &mut Values, path: &Path, multi: bool, membership: &mut Membe
         };
         let key = value.name.as_str();
         let text = if strip_bom(key).is_some() {
-            "the file begins with a byte order mark: save it without".to_owned()
+            "the file begins with a byte order mark: save it without the mark".to_owned()
         } else if key == "version" {
             "a dynamic configuration file must not contain a version; the suffix of its name is the version"
                 .to_owned()

@@ -351,6 +351,27 @@ fn a_byte_order_mark_does_not_switch_a_required_login_off() {
 }
 
 #[test]
+fn no_encoding_silently_moves_data_or_opens_a_port() {
+    for (line, cause) in [
+        ("\u{feff}clientPortAddress=127.0.0.1", "byte order mark"),
+        ("\u{feff}dataLogDir=/log", "byte order mark"),
+        ("\u{feff}backup.location=/backup", "byte order mark"),
+        ("\u{feff}server.1=a:1:2", "byte order mark"),
+        (
+            "backup.location=/sauv\u{e9}",
+            r"backup.location=/sauv\u00e9",
+        ),
+    ] {
+        let sources = ConfigSources {
+            text: Some(format!("{line}\ndataDir=/d\nclientPort=1\n").into()),
+            ..ConfigSources::default()
+        };
+        let error = Config::load(sources).expect_err(line).to_string();
+        assert!(error.contains(cause), "{line}: {error}");
+    }
+}
+
+#[test]
 fn section_2_a_path_in_utf_8_is_refused_with_its_escaped_form() {
     let dir = tempfile::tempdir().unwrap();
     let load = |name: &str| {
