@@ -180,7 +180,8 @@ impl PayloadStore {
         (before, self.add(owner, &name, data), moved)
     }
 
-    #[inline]
+    // Callers use only the name or the data, and a call would compute both.
+    #[inline(always)]
     pub(crate) fn view(&self, payload: Payload) -> PayloadRef<'_> {
         let bytes = self.bytes(payload);
         let (start, end) = name_range(bytes);

@@ -58,9 +58,9 @@ pub fn features(shared: &ServerState) -> Features {
 
 /// Returns the size limit of a frame in [`Dialect::Keeper`]. ClickHouse's multiReads grow with its
 /// data and never reach the log, so memory bounds them, and `jute.maxbuffer` only other requests.
-pub(crate) fn max_request_bytes(shared: &ServerState, handle: &ConnHandle) -> i32 {
+pub(crate) fn max_request_bytes(max_frame_bytes: i32, handle: &ConnHandle) -> i32 {
     let bytes = handle.account().limits().all_bytes.get() / REQUEST_LIMIT_DIVISOR;
-    (i32::try_from(bytes).unwrap_or(i32::MAX)).max(shared.settings().max_frame_bytes)
+    (i32::try_from(bytes).unwrap_or(i32::MAX)).max(max_frame_bytes)
 }
 
 /// Whether reading `path` enables the extensions for a connection.

@@ -28,7 +28,9 @@ impl Conn {
     #[inline]
     pub(super) fn max_frame_bytes(&self) -> i32 {
         match self.dialect {
-            Dialect::Keeper => keeper::max_request_bytes(&self.shared, &self.handle),
+            Dialect::Keeper => {
+                keeper::max_request_bytes(self.settings.max_frame_bytes, &self.handle)
+            }
             _ => self.settings.max_frame_bytes,
         }
     }
