@@ -1,6 +1,7 @@
 //! The integration tests of `zooid-config`.
 
 mod backup;
+mod encodings;
 mod image_detection;
 mod images;
 mod java_answers;

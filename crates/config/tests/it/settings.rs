@@ -327,51 +327,6 @@ fn section_2_an_unknown_key_is_named_once_with_the_nearest_known_one() {
 }
 
 #[test]
-fn section_2_a_byte_order_mark_is_reported_as_dangerous() {
-    let text = b"\xef\xbb\xbftickTime=2000\ndataDir=/d\nclientPort=1\n".to_vec();
-    let sources = ConfigSources {
-        text: Some(text),
-        ..ConfigSources::default()
-    };
-    let loaded = Config::load(sources).unwrap();
-    assert_eq!(loaded.config.settings.tick_time_ms, 3000);
-    assert_eq!(loaded.warnings[0].level, WarningSeverity::Danger);
-    assert!(loaded.warnings[0].text.contains("byte order mark"));
-}
-
-#[test]
-fn a_byte_order_mark_does_not_switch_a_required_login_off() {
-    let text = "\u{feff}sessionRequireClientSASLAuth=true\ndataDir=/d\nclientPort=1\n";
-    let sources = ConfigSources {
-        text: Some(text.into()),
-        ..ConfigSources::default()
-    };
-    let error = Config::load(sources).unwrap_err().to_string();
-    assert!(error.contains("would not be enforced"), "{error}");
-}
-
-#[test]
-fn no_encoding_silently_moves_data_or_opens_a_port() {
-    for (line, cause) in [
-        ("\u{feff}clientPortAddress=127.0.0.1", "byte order mark"),
-        ("\u{feff}dataLogDir=/log", "byte order mark"),
-        ("\u{feff}backup.location=/backup", "byte order mark"),
-        ("\u{feff}server.1=a:1:2", "byte order mark"),
-        (
-            "backup.location=/sauv\u{e9}",
-            r"backup.location=/sauv\u00e9",
-        ),
-    ] {
-        let sources = ConfigSources {
-            text: Some(format!("{line}\ndataDir=/d\nclientPort=1\n").into()),
-            ..ConfigSources::default()
-        };
-        let error = Config::load(sources).expect_err(line).to_string();
-        assert!(error.contains(cause), "{line}: {error}");
-    }
-}
-
-#[test]
 fn section_2_a_path_in_utf_8_is_refused_with_its_escaped_form() {
     let dir = tempfile::tempdir().unwrap();
     let load = |name: &str| {
