@@ -443,8 +443,10 @@ def test_a_new_key_alone_restores_an_idle_ensemble(backup, folder):
         assert backup.restores(before, old)
         max(Path(backup.place).glob("archive-1/*/snapshot.*")).unlink()
         backup.reaches("latest", new)
-        listed = backup.run("backup", "list").out
-        assert f"key from zxid {before + 1:#x}: {Path(f'{new}.pub').read_text()}" in listed and Path(f"{old}.pub").read_text() in listed
+        # The checkpoint that records a snapshot's keys is stored after that snapshot.
+        line = f"key from zxid {before + 1:#x}: {Path(f'{new}.pub').read_text()}"
+        eventually(lambda: line in backup.run("backup", "list").out, "the checkpoint records the new key")
+        assert Path(f"{old}.pub").read_text() in backup.run("backup", "list").out
         verified = backup.run("backup", "verify", "--key-file", new, code=1).out
         assert "restorable up to" in verified and "Some earlier points" in verified
         for member in ensemble.members:
