@@ -47,7 +47,7 @@ pub struct ConfigHosts {
     pub client_port: Option<u16>,
     /// `secureClientPort`.
     pub secure_port: Option<u16>,
-    /// The TLS client addresses.
+    /// The TLS client addresses. With `client.portUnification`, the plaintext ones accept TLS too.
     pub secure_hosts: Vec<String>,
     /// The membership.
     pub membership: Membership,
@@ -97,6 +97,11 @@ pub fn from_file(file: &Path) -> Result<ConfigHosts, String> {
         };
         hosts.extend(address("clientPortAddress", client_port));
         secure_hosts.extend(address("secureClientPortAddress", secure_port));
+    }
+    let is_unified =
+        value("client.portUnification").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    if is_unified && secure_hosts.is_empty() {
+        secure_hosts.clone_from(&hosts);
     }
     Ok(ConfigHosts {
         hosts,

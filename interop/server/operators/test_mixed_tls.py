@@ -93,6 +93,17 @@ def test_a_given_credential_reaches_the_members_only_over_tls(folder):
 
 
 @zooid_only
+@pytest.mark.parametrize("ports", ["secureClientPort=2281", "client.portUnification=true"])
+def test_the_file_of_a_standalone_server_on_another_host_sends_no_credential_in_plaintext(folder, ports):
+    network.command("ip", "link", "set", "lo", "up")
+    host = "".join(f"{key}={network.address(9)}\n" for key in ("clientPortAddress", "secureClientPortAddress"))
+    Path(folder, "zoo.cfg").write_text(f"dataDir={folder}/data\nclientPort=2181\n{ports}\n{host}")
+    Path(folder, "auth").write_text("digest:ann:secret\n")
+    done = zooid("status", "--auth-file", f"{folder}/auth", "--config", f"{folder}/zoo.cfg")
+    says(done.stderr, "your credential is not sent in plaintext")
+
+
+@zooid_only
 def test_tls_options_reach_a_member_with_only_a_tls_port(folder):
     host = network.address(1)
     network.command("ip", "link", "set", "lo", "up")

@@ -1,7 +1,7 @@
 //! Finds the addresses of an ensemble, and the TLS settings for them, in a member's files or in a survey.
 
 use std::collections::BTreeMap;
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -45,8 +45,11 @@ pub fn members(
     sends_secret: bool,
 ) -> anyhow::Result<String> {
     let found = hosts::from_file(file).map_err(anyhow::Error::msg)?;
-    let has_remote_tls = found.secure_hosts.len() > 1
-        && (found.secure_hosts.iter()).any(|it| !is_loopback(host_of(it)));
+    // A standalone server's file can be a copy too. Only this host can bind its own addresses.
+    let is_remote = |host: &str| {
+        !is_loopback(host) && (found.secure_hosts.len() > 1 || UdpSocket::bind((host, 0)).is_err())
+    };
+    let has_remote_tls = found.secure_hosts.iter().any(|it| is_remote(host_of(it)));
     let is_local_only = has_remote_tls
         && config
             .and_then(|it| it.client_port_address.as_deref())
