@@ -83,7 +83,12 @@ fn directory_at(timeline: &Timeline, index: u64) -> String {
 
 impl CheckpointObjects for Location {
     async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError> {
-        self.read_small(name)
+        match self.read_small(name) {
+            // Some stores deny the read of a missing object, so only a listing can tell. Listing first would read a
+            // whole directory on file systems and MinIO, every time that a standby polls.
+            Err(error) if error.is_refusal() && !self.is_listed(name)? => Ok(None),
+            result => result,
+        }
     }
 
     async fn put(&self, name: &str, text: &str) -> Result<(), BackupError> {

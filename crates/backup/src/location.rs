@@ -107,6 +107,21 @@ impl Location {
         Ok(first)
     }
 
+    /// Whether a listing returns the object `name`.
+    pub(crate) fn is_listed(&self, name: &str) -> Result<bool, BackupError> {
+        let (directory, prefix) = name.rsplit_once('/').unwrap_or(("", name));
+        let range = NameRange {
+            prefix,
+            ..NameRange::first(directory, None)
+        };
+        let mut is_listed = false;
+        self.visit(range, &mut |object| {
+            is_listed |= object.name.trim_prefix('/') == name;
+            ControlFlow::Continue(())
+        })?;
+        Ok(is_listed)
+    }
+
     /// Returns the entries of a directory that sort after `after`, without listing what is below them.
     pub(crate) fn entries(
         &self,

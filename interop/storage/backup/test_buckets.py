@@ -147,6 +147,19 @@ def test_credentials_for_only_the_archive_directory_are_told_what_is_missing(fol
         assert "checkpoints-2" in refused.err and "AccessDenied" in refused.err, refused.err
 
 
+def test_a_store_that_denies_the_read_of_a_missing_key(folder):
+    def deny_missing(method: str, path: str, headers: Message) -> Refusal | None:
+        key = path.removeprefix(f"/{BUCKET}/")
+        is_missing = method in ("GET", "HEAD") and "?" not in path and key not in storage.names(key)
+        return (403, "AccessDenied", "no such key, or no permission") if is_missing else None
+
+    with bucket(folder) as (storage, door, place), running(standalone("z", os.path.join(folder, "server"))) as server:
+        door.policy = deny_missing
+        write(server, "/first", 1, 1)
+        place.run("backup", "--data-dir", server.data)
+        place.run("backup", "verify")
+
+
 def test_old_checkpoints_are_deleted_where_that_is_permitted(folder):
     def forbid_deleting(method: str, path: str, headers: Message) -> Refusal | None:
         return (403, "AccessDenied", "retentionPolicyNotMet") if method == "DELETE" or "?delete" in path else None

@@ -27,11 +27,7 @@ pub(crate) async fn read(
     seen: &LegacyState,
 ) -> Result<Legacy, BackupError> {
     let mark = objects.get(&mark_name(timeline)).await?;
-    let uses_format_1 = match objects.get(FORMAT_1_FLAG).await {
-        // Some stores deny the read of a missing object.
-        Err(error) if error.is_refusal() => false,
-        flag => flag?.is_some(),
-    };
+    let uses_format_1 = objects.get(FORMAT_1_FLAG).await?.is_some();
     let format_1_name = match uses_format_1 {
         true => objects.newest(&format_1_dir(timeline)).await?,
         false => None,
