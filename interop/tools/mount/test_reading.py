@@ -27,6 +27,16 @@ def test_nodes_are_files_and_directories(mount: Mount) -> None:
 
 
 @server_independent
+def test_a_name_that_is_too_long_fails_the_listing(mount: Mount) -> None:
+    for name in ("a", "a/short", "a/" + "x" * 1025):
+        mount.create(name)
+    mount.start()
+    with fails(errno.ENAMETOOLONG):
+        os.listdir(mount / "a")
+    same((mount / "a/short").read_bytes(), b"")
+
+
+@server_independent
 def test_a_large_directory_is_listed_completely(mount: Mount) -> None:
     names = [f"n{number:04}" for number in range(600)]
     for name in names:

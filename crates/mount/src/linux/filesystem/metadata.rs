@@ -222,13 +222,14 @@ impl FileSystem {
         let node = self.node(directory);
         let (children, stat) = self.remote.children(&node)?;
         let mut names: Vec<String> = children.iter().map(|name| escape(name)).collect();
-        names.retain(|name| name.len() <= MAX_NAME_BYTES);
-        if names.len() < children.len() {
+        // A listing without such a child would let `tar` and `cp -r` succeed with an incomplete copy.
+        if names.iter().any(|name| name.len() > MAX_NAME_BYTES) {
             tracing::warn!(
                 path = node,
                 limit = MAX_NAME_BYTES,
-                "children with too long names are not listed"
+                "cannot list a node with a child whose name is too long; use `zooid cli ls`"
             );
+            return Err(Errno::ENAMETOOLONG);
         }
         names.extend((stat.data_length > 0).then(|| DATA_FILE.to_owned()));
         names.extend(
