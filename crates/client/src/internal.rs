@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::session::administrator::DenialWait;
-use crate::{Client, Error, ErrorCode, NoReplyReason, Security};
+use crate::{Acl, Client, CreateMode, Error, ErrorCode, NoReplyReason, Security, Stat};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -62,6 +62,27 @@ pub async fn final_error(client: &Client) -> Error {
         }
         tokio::time::sleep(RENEWAL_INTERVAL).await;
     }
+}
+
+/// Like [`Client::get_acl`], with the node's type if the server reveals it.
+pub async fn get_acl_and_type(
+    client: &Client,
+    path: &str,
+) -> Result<(Vec<Acl<'static>>, Stat, Option<CreateMode>), Error> {
+    client.get_acl_and_type(path).await
+}
+
+/// Returns `path` with the client's chroot applied.
+pub fn server_path(client: &Client, path: &str) -> String {
+    client.server_path(path)
+}
+
+/// Reads a node that the server itself provides, regardless of the chroot. Returns `None` if it provides none.
+pub async fn get_virtual_node(
+    client: &Client,
+    path: &'static str,
+) -> Result<Option<Vec<u8>>, Error> {
+    client.get_virtual_node(path).await
 }
 
 /// Whether the client presents an administrator's secret, which a server may ignore.

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use zooid_client::{Acl, ChildPages, Client, Error, ErrorCode, NoReplyReason, Stat, Watch};
+use zooid_client::internal::get_acl_and_type;
+use zooid_client::{
+    Acl, ChildPages, Client, CreateMode, Error, ErrorCode, NoReplyReason, Stat, Watch,
+};
 use zooid_proto::client::ExistsRequest;
 use zooid_proto::ops::Request;
 
@@ -17,7 +20,7 @@ const MAX_RETRIES: usize = 5;
 pub struct ReadFields {
     /// The data.
     pub data: bool,
-    /// The ACL.
+    /// The ACL and the type.
     pub acl: bool,
     /// The names of the children.
     pub children: bool,
@@ -61,6 +64,8 @@ pub struct Node {
     pub data: Option<Vec<u8>>,
     /// The ACL.
     pub acl: Vec<Acl<'static>>,
+    /// The mode that creates such a node, if the server reveals it.
+    pub mode: Option<CreateMode>,
     /// The names of the children, sorted.
     pub children: Arc<[String]>,
     /// The child watch, if one was requested.
@@ -226,7 +231,7 @@ async fn read_once(
 ) -> Result<Option<NodeReadResult>, Error> {
     let read_acl = async {
         match options.fields.acl {
-            true => client.get_acl(path).await.map(Some),
+            true => get_acl_and_type(client, path).await.map(Some),
             false => Ok(None),
         }
     };
@@ -240,13 +245,13 @@ async fn read_once(
     let acl = match (unless_denied(node)?, unless_denied(acl)?) {
         (Some(None), _) => return Ok(None),
         (Some(Some(mut node)), Some(acl)) => {
-            node.acl = acl.map(|(acl, _)| acl).unwrap_or_default();
+            (node.acl, node.mode) = acl.map(|(acl, _, mode)| (acl, mode)).unwrap_or_default();
             return Ok(Some(NodeReadResult::Node(node)));
         }
         (_, acl) => acl.flatten(),
     };
     let stat = match &acl {
-        Some((_, stat)) => Some(*stat),
+        Some((_, stat, _)) => Some(*stat),
         // Older servers answer `exists` without checking the ACL.
         None => match unless_denied(client.exists(path).await)? {
             Some(None) => return Ok(None),
@@ -256,7 +261,7 @@ async fn read_once(
     Ok(Some(NodeReadResult::Unreadable(UnreadableNode {
         path: path.to_owned(),
         stat,
-        acl: acl.map(|(acl, _)| acl),
+        acl: acl.map(|(acl, ..)| acl),
     })))
 }
 
@@ -296,6 +301,7 @@ async fn read_without_acl(
         stat,
         data,
         acl: Vec::new(),
+        mode: None,
         children: children.into(),
         watch,
         pages,

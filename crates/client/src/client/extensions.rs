@@ -3,21 +3,26 @@
 //! Discovery runs when a call first needs it, and again on each later connection.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
-use zooid_proto::client::{GetDataRequest, GetDataResponse};
+use zooid_proto::client::{GetAclRequest, GetDataRequest, GetDataResponse};
 use zooid_proto::keeper::{self, FEATURE_FLAGS, Feature, Features, SubtreeRequest};
+use zooid_proto::node_type::{GET_ACL_AND_TYPE, GetAclAndTypeResponse, NODE_TYPE_FEATURE};
+use zooid_proto::ops::Request;
 use zooid_proto::paging::{FEATURES, LIST_PAGE, LIST_PAGE_FEATURE};
 use zooid_proto::{Jute, OpCode, Writer};
 
 use super::{CallReply, Client};
 use crate::driver::{Command, PinnedRequest};
 use crate::error::Error;
+use crate::{Acl, CreateMode, Stat};
 
 /// An operation that not every server offers.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Extension {
     ListPage,
+    NodeType,
     ListWithData,
     RemoveRecursive,
 }
@@ -28,6 +33,7 @@ impl Extension {
     fn describe(self) -> (i32, Option<Feature>, OpCode) {
         match self {
             Extension::ListPage => (LIST_PAGE, None, OpCode::GetChildren2),
+            Extension::NodeType => (GET_ACL_AND_TYPE, None, OpCode::GetAcl),
             Extension::ListWithData => (
                 keeper::op::LIST_WITH_STAT_AND_DATA,
                 Some(Feature::ListWithStatAndData),
@@ -47,6 +53,7 @@ impl Extension {
 struct Offered {
     connection: u64,
     list_page: Option<bool>,
+    node_type: bool,
     keeper: Option<Features>,
 }
 
@@ -82,14 +89,15 @@ impl Attempt<'_> {
         extension: Extension,
         body: &[u8],
     ) -> Result<Option<CallReply>, Interrupted> {
-        let (code, flag, _) = extension.describe();
-        match self.is_offered(flag).await? {
+        let (code, ..) = extension.describe();
+        match self.is_offered(extension).await? {
             true => self.send(code, body.to_vec()).await.map(Some),
             false => Ok(None),
         }
     }
 
-    async fn is_offered(&self, flag: Option<Feature>) -> Result<bool, Interrupted> {
+    async fn is_offered(&self, extension: Extension) -> Result<bool, Interrupted> {
+        let (_, flag, _) = extension.describe();
         let cache = &self.client.shared.extensions;
         let mut known = *cache.lock();
         if known.connection != self.connection {
@@ -104,6 +112,7 @@ impl Attempt<'_> {
             let data = self.read_virtual_node(FEATURES).await?;
             let text = String::from_utf8_lossy(&data);
             known.list_page = Some(text.lines().any(|line| line == LIST_PAGE_FEATURE));
+            known.node_type = text.lines().any(|line| line == NODE_TYPE_FEATURE);
         }
         if flag.is_some() && known.keeper.is_none() {
             let data = self.read_virtual_node(FEATURE_FLAGS).await?;
@@ -111,9 +120,10 @@ impl Attempt<'_> {
         }
         // A concurrent discovery may overwrite this one, which only causes another read.
         *cache.lock() = known;
-        Ok(match flag {
-            Some(flag) => known.keeper.is_some_and(|flags| flags.contains(flag)),
-            None => known.list_page == Some(true),
+        Ok(match (flag, extension) {
+            (Some(flag), _) => known.keeper.is_some_and(|flags| flags.contains(flag)),
+            (None, Extension::NodeType) => known.node_type,
+            (None, _) => known.list_page == Some(true),
         })
     }
 
@@ -178,6 +188,52 @@ impl Client {
         });
         let call = self.extension(Extension::RemoveRecursive, path, &body);
         Ok(call.await?.is_some())
+    }
+
+    /// Like [`Client::get_acl`], with the node's type if the server reveals it.
+    pub(crate) async fn get_acl_and_type(
+        &self,
+        path: &str,
+    ) -> Result<(Vec<Acl<'static>>, Stat, Option<CreateMode>), Error> {
+        let body = encode(&GetAclRequest {
+            path: self.full(OpCode::GetAcl, path)?,
+        });
+        let Some(call) = self.extension(Extension::NodeType, path, &body).await? else {
+            let (acl, stat) = self.get_acl(path).await?;
+            return Ok((acl, stat, None));
+        };
+        let reply: GetAclAndTypeResponse<'_> = call.body()?;
+        let ttl = CreateMode::Ttl(Duration::from_millis(reply.ttl_ms.unsigned_abs()));
+        let modes = [
+            CreateMode::Persistent,
+            CreateMode::Ephemeral,
+            CreateMode::Container,
+            ttl,
+        ];
+        let mode = modes.into_iter().find(|mode| mode.flags() == reply.flags);
+        Ok((reply.acl.into_owned().unwrap_or_default(), reply.stat, mode))
+    }
+
+    /// Returns `path` with the chroot applied.
+    pub(crate) fn server_path(&self, path: &str) -> String {
+        self.shared.chroot.prepend(path)
+    }
+
+    /// Reads a node that the server itself provides, regardless of the chroot. Returns `None` if it provides none.
+    pub(crate) async fn get_virtual_node(
+        &self,
+        path: &'static str,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let request = Request::GetData(GetDataRequest {
+            path: Some(path.into()),
+            watch: false,
+        });
+        let call = match self.call(request, path).await?.checked() {
+            Err(error) if error.is_no_node() => return Ok(None),
+            call => call?,
+        };
+        let node: GetDataResponse<'_> = call.body()?;
+        Ok(node.data.filter(|_| node.stat.czxid == 0).map(Vec::from))
     }
 
     /// Sends an extension and returns its successful reply, or `None` if it is not offered.

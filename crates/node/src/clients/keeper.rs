@@ -78,7 +78,13 @@ pub(crate) fn virtual_node<'s>(
     let decimal = |number: i32| number.to_string().into_bytes().into();
     match path {
         FEATURE_FLAGS => Some(features(shared).to_bytes().to_vec().into()),
-        paging::FEATURES => Some(paging::LIST_PAGE_FEATURE.as_bytes().into()),
+        paging::FEATURES => {
+            let lines = [
+                paging::LIST_PAGE_FEATURE,
+                zooid_proto::node_type::NODE_TYPE_FEATURE,
+            ];
+            Some(lines.join("\n").into_bytes().into())
+        }
         API_VERSION => Some(decimal(CURRENT_API_VERSION)),
         MAX_REQUEST_SIZE => Some(decimal(max_frame_bytes)),
         ENFORCE_QUOTA => {

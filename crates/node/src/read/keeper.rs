@@ -11,6 +11,7 @@ use zooid_proto::keeper::{
     CheckStatRequest, ListFilter, ListWithStatAndDataRequest, MULTI_END, Operation, ReadOp,
     SubtreeRequest, op, stat_matches,
 };
+use zooid_proto::node_type::GET_ACL_AND_TYPE;
 use zooid_proto::paging::LIST_PAGE;
 use zooid_proto::records::Stat;
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Str, Writer, path};
@@ -74,6 +75,7 @@ impl ReadContext<'_> {
         let from = &mut Reader::of_request(body);
         match code {
             LIST_PAGE => self.list_page(body, out),
+            GET_ACL_AND_TYPE => self.get_acl_and_type(read(from)?, out),
             op::CHECK_NOT_EXISTS => {
                 let r: CheckVersionRequest<'_> = read(from)?;
                 match self.check_version(&r.path, r.version) {

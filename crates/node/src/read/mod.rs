@@ -21,12 +21,12 @@ use zooid_proto::client::{
     AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest,
     GetAclResponse, GetAllChildrenNumberRequest, GetChildren2Request, GetChildrenRequest,
     GetDataRequest, GetEphemeralsRequest, MultiHeader, MultiOp, RemoveWatchesRequest, SetWatches,
-    SetWatches2, SyncRequest, SyncResponse, WhoAmIResponse, event,
+    SetWatches2, SyncRequest, SyncResponse, WhoAmIResponse, create_mode, event,
 };
 use zooid_proto::jute::{List, Str};
 use zooid_proto::records::{Id, perms};
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
-use zooid_tree::{Mode, NodeRef, Tree, WatchType, Watches};
+use zooid_tree::{EphemeralType, Mode, NodeRef, Tree, WatchType, Watches};
 
 /// The context of a read request.
 pub(crate) struct ReadContext<'r> {
@@ -143,7 +143,7 @@ impl ReadContext<'_> {
             }
             OpCode::GetAcl => {
                 let r: GetAclRequest<'_> = read(from)?;
-                self.get_acl(r.path, out)
+                self.get_acl(r.path, out).map(drop)
             }
             OpCode::GetAllChildrenNumber => {
                 let r: GetAllChildrenNumberRequest<'_> = read(from)?;
@@ -330,7 +330,24 @@ impl ReadContext<'_> {
         Ok(node)
     }
 
-    fn get_acl(&self, path: Str<'_>, out: &mut Vec<u8>) -> Result<(), ErrorCode> {
+    fn get_acl_and_type(
+        &self,
+        request: GetAclRequest<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ErrorCode> {
+        let (flags, ttl_ms) = match self.get_acl(request.path, out)?.owner_class() {
+            EphemeralType::Void | EphemeralType::Illegal => (create_mode::PERSISTENT, 0),
+            EphemeralType::Ephemeral(_) => (create_mode::EPHEMERAL, 0),
+            EphemeralType::Container => (create_mode::CONTAINER, 0),
+            EphemeralType::Ttl(ms) => (create_mode::PERSISTENT_WITH_TTL, ms),
+        };
+        let mut to = Writer::for_network(out);
+        to.i32(flags);
+        to.i64(ttl_ms);
+        Ok(())
+    }
+
+    fn get_acl(&self, path: Str<'_>, out: &mut Vec<u8>) -> Result<NodeRef<'_>, ErrorCode> {
         let path = path.ok_or(ErrorCode::MarshallingError)?;
         let (check, wanted) = (self.subtree_check(), perms::READ | perms::ADMIN);
         if check.is_some_and(|check| !check.requires(&path, wanted)) {
@@ -355,7 +372,7 @@ impl ReadContext<'_> {
             stat: node.stat(),
         }
         .write(&mut Writer::for_network(out));
-        Ok(())
+        Ok(node)
     }
 
     fn get_ephemerals(&self, prefix: Str<'_>, out: &mut Vec<u8>) -> Result<(), ErrorCode> {

@@ -14,6 +14,7 @@ use zooid_proto::keeper::{
     CheckStatRequest, FEATURE_FLAGS, FilteredListRequest, ListWithStatAndDataRequest, ReadOp,
     SubtreeRequest, WriteOp, op,
 };
+use zooid_proto::node_type::GET_ACL_AND_TYPE;
 use zooid_proto::ops::Request;
 use zooid_proto::paging::{LIST_PAGE, ListPageRequest};
 use zooid_proto::path::CONFIG;
@@ -157,6 +158,7 @@ fn requests(code: i32, at: &str) -> Option<Vec<(RawRequest, i32)>> {
             op::CREATE_IF_NOT_EXISTS => write(WriteOp::CreateIfNotExists(node(at, 0)), CREATE),
             op::REMOVE_RECURSIVE => write(WriteOp::RemoveRecursive(subtree()), DELETE),
             op::TRY_REMOVE => write(WriteOp::TryRemove(delete()), DELETE),
+            GET_ACL_AND_TYPE => vec![((code, raw(&Request::GetAcl(GetAclRequest { path })).1), READ | ADMIN)],
             LIST_PAGE => {
                 let mut body = Vec::new();
                 ListPageRequest { path, after: Some("".into()), max_czxid: 0 }.write(&mut Writer::for_network(&mut body));
@@ -194,10 +196,11 @@ fn requests(code: i32, at: &str) -> Option<Vec<(RawRequest, i32)>> {
 #[test]
 fn every_operation_needs_its_permission_whether_or_not_the_node_exists() {
     let mut checked = 0;
-    for (at, code) in ["/app/node", "/app/missing"]
-        .into_iter()
-        .flat_map(|at| (-20..2000).chain([LIST_PAGE]).map(move |code| (at, code)))
-    {
+    for (at, code) in ["/app/node", "/app/missing"].into_iter().flat_map(|at| {
+        (-20..2000)
+            .chain([LIST_PAGE, GET_ACL_AND_TYPE])
+            .map(move |code| (at, code))
+    }) {
         for (request, needed) in requests(code, at).unwrap_or_default() {
             for (granted, is_trial) in [READ, WRITE, CREATE, DELETE, ADMIN]
                 .into_iter()
