@@ -1,4 +1,4 @@
-//! Defines the virtual node through which a link learns an ensemble's subtree ACLs.
+//! Defines the virtual node through which a copy or a link learns an ensemble's subtree ACLs.
 
 use crate::jute::List;
 use crate::records::Acl;
@@ -18,7 +18,7 @@ records! {
     ListedRule<'a> {
         /// The top of its subtree.
         path: Cow<'a, str>,
-        /// Its entries, without password hashes. Null if it does not grant READ to the caller.
+        /// Its entries, with password hashes only for an administrator. Null if it does not grant READ to the caller.
         acl: List<Acl<'a>>,
     }
 }

@@ -1,8 +1,9 @@
-//! Encodes the enforced rules for the virtual node that links read.
+//! Encodes the enforced rules for the virtual node that copies and links read.
 
 use super::SharedSubtreeAcls;
 use crate::Settings;
 use crate::access::acl::masked;
+use crate::access::auth::is_administrator;
 use zooid_proto::records::{Id, perms};
 use zooid_proto::rule_list::{ListedRule, RuleList};
 use zooid_proto::{Jute, Writer};
@@ -11,6 +12,7 @@ use zooid_proto::{Jute, Writer};
 const MAX_LIST_BYTES: usize = 1_000_000;
 
 /// Returns the rules as `ids` may see them. As in `/v1/subtree-acl`, paths are public, and entries need READ.
+/// Only an administrator sees password hashes, without which a copy cannot install a rule.
 #[cold]
 pub(crate) fn encode_rule_list(
     acls: &SharedSubtreeAcls,
@@ -24,7 +26,10 @@ pub(crate) fn encode_rule_list(
         let may_read = rule.grants(settings, perms::READ, ids);
         let listed = ListedRule {
             path: rule.path.as_str().into(),
-            acl: may_read.then(|| masked(&rule.acl)),
+            acl: may_read.then(|| match is_administrator(ids) {
+                true => rule.acl.to_vec(),
+                false => masked(&rule.acl),
+            }),
         };
         bytes += encode(&listed).len();
         (bytes <= MAX_LIST_BYTES).then_some(listed)
