@@ -25,6 +25,8 @@ pub struct TreeAt {
     pub zxid: i64,
     /// The time of that transaction in Unix milliseconds. It may be unknown if the tree is that of a snapshot.
     pub time_ms: Option<i64>,
+    /// See [`Recovery::needs_whole_tree`].
+    pub needs_whole_tree: bool,
 }
 
 impl std::fmt::Debug for TreeAt {
@@ -209,6 +211,7 @@ impl Replay {
         Ok(TreeAt {
             zxid: self.position(),
             time_ms: self.time_ms,
+            needs_whole_tree: self.recovery.needs_whole_tree(),
             tree: self.recovery.finish_exact()?,
         })
     }
@@ -258,7 +261,7 @@ pub(crate) fn rebuild(
             Err(_) if recovery.is_too_large() => return Err(ChainError::TooLarge),
             end => end.map_err(ChainError::Backup)?,
         };
-        let is_inexact = recovery.is_inexact();
+        let (is_inexact, needs_whole_tree) = (recovery.is_inexact(), recovery.needs_whole_tree());
         let recovered = recovery
             .finish()
             .map_err(|error| ChainError::Inconsistent(error.to_string()))?;
@@ -266,6 +269,7 @@ pub(crate) fn rebuild(
             tree: recovered.tree,
             zxid: end.zxid,
             time_ms: Some(end.time_ms),
+            needs_whole_tree,
         };
         Ok((state, is_inexact))
     };

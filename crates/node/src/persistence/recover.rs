@@ -36,6 +36,9 @@ pub struct Recovery<'p> {
     selection: Option<Selection>,
     /// Whether a node or its data was left out. Digests cover the whole tree, so they are then ignored.
     is_partial: bool,
+    /// The digest of all nodes that the snapshot has had so far, if the selection asks for it.
+    snapshot_digest: Option<u64>,
+    needs_whole_tree: bool,
     tail: CommittedLogTail,
     pub(crate) continuity: Continuity,
     /// Whether the tree is returned even if the log's last digests do not match it.
@@ -209,6 +212,8 @@ impl<'p> Recovery<'p> {
             is_too_large: false,
             selection: None,
             is_partial: false,
+            snapshot_digest: None,
+            needs_whole_tree: false,
             tail: CommittedLogTail::default(),
             continuity: Continuity::default(),
             tolerates_mismatch: false,
@@ -302,6 +307,12 @@ impl<'p> Recovery<'p> {
         mismatch.is_some() && mismatch == self.tree().map(Tree::last_processed_zxid)
     }
 
+    /// Whether a digest disagreed with the data before nodes were left out. Only the whole tree shows whether a later
+    /// digest matches, as it does after Java's fuzzy snapshots.
+    pub fn needs_whole_tree(&self) -> bool {
+        self.needs_whole_tree
+    }
+
     /// Whether the last transaction that may have changed the tree has a matching digest.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.digests.matched.is_some()
@@ -333,6 +344,8 @@ impl<'p> Recovery<'p> {
                 Kept::WithoutData => tree.forget_data(path),
                 Kept::Nothing => tree.forget(path),
             }
+            self.needs_whole_tree |=
+                self.digests.unresolved.is_some() || self.digests.mismatches.snapshot.is_some();
             (self.is_partial, self.digests) = (true, DigestChecker::default());
         }
     }
@@ -391,6 +404,9 @@ impl SnapshotSink for Recovery<'_> {
         }
         let bytes = (node.path.len() + node.data.map_or(0, <[u8]>::len)) as i64;
         self.bytes += bytes;
+        if let Some(sum) = &mut self.snapshot_digest {
+            *sum = sum.wrapping_add(node_digest(&node.path, node.data, &node.stat));
+        }
         let newest = &mut self.continuity.newest_in_snapshot;
         *newest = last_change(node).max(*newest);
         let whole_tree_bytes = self.bytes as u64 + self.nodes * Tree::leaf_bytes(0, 0);
@@ -426,6 +442,9 @@ impl RecoveryTarget for Recovery<'_> {
         self.digests = DigestChecker::default();
         (self.nodes, self.bytes, self.is_partial) = (0, 0, false);
         self.kept = (0, 0);
+        let checks_snapshot = self.selection.as_ref().is_some_and(|it| it.checks_snapshot);
+        self.snapshot_digest = (checks_snapshot && self.options.digest_enabled).then_some(0);
+        self.needs_whole_tree = false;
         self.continuity.newest_in_snapshot = 0;
         self.tail.clear();
     }
@@ -438,6 +457,9 @@ impl RecoveryTarget for Recovery<'_> {
         tree.set_last_processed_zxid(zxid);
         if self.options.digest_enabled && !self.is_partial {
             self.digests.begin(meta.digest, tree);
+        } else if let (Some(sum), Some(stored)) = (self.snapshot_digest, meta.digest) {
+            let is_known = stored.version == DIGEST_VERSION && stored.zxid > 0;
+            self.needs_whole_tree = is_known && stored.value != sum.cast_signed();
         }
         Ok(())
     }
@@ -674,6 +696,47 @@ mod tests {
     use super::*;
     use std::path::Path;
     use zooid_proto::txn::{CreateTxn, TxnHeader};
+
+    #[test]
+    fn a_partial_recovery_checks_the_digest_of_the_whole_snapshot() {
+        let stat = StatPersisted::default();
+        let nodes = [("", "root"), ("/a", "kept"), ("/b", "dropped")];
+        let sum: u64 = nodes
+            .iter()
+            .map(|(path, data)| node_digest(path, Some(data.as_bytes()), &stat))
+            .sum();
+        let digest = SnapshotDigest {
+            zxid: 1,
+            version: DIGEST_VERSION,
+            value: sum.cast_signed(),
+        };
+        for damaged in ["/a", "/b", "none"] {
+            let mut recovery = Recovery::new(&Settings::default(), |_| {});
+            recovery.select(&Selection::subtrees(["/a"]).strict().checking_snapshot());
+            recovery.begin();
+            for (path, data) in nodes {
+                let data = Some(if path == damaged {
+                    b"wrong"
+                } else {
+                    data.as_bytes()
+                });
+                recovery
+                    .node(&SnapshotNode {
+                        path: path.into(),
+                        data,
+                        acl_id: -1,
+                        stat,
+                    })
+                    .unwrap();
+            }
+            let meta = SnapshotMeta {
+                digest: Some(digest),
+                ..SnapshotMeta::default()
+            };
+            recovery.end_snapshot(1, &meta).unwrap();
+            assert_eq!(recovery.needs_whole_tree(), damaged != "none", "{damaged}");
+        }
+    }
 
     #[test]
     fn a_tree_is_refused_where_it_grows_too_large() {

@@ -75,7 +75,7 @@ impl Scope {
     fn nodes(&self) -> Selection {
         let mut nodes = Selection::subtrees([&*self.path, &*self.quotas]);
         nodes.sample_top_level(TOP_LEVEL_SAMPLE);
-        nodes
+        nodes.checking_snapshot()
     }
 }
 
@@ -98,7 +98,7 @@ impl Source {
         scope: Scope,
         notify: &mut dyn FnMut(RestoreWarning),
     ) -> anyhow::Result<Target> {
-        let (path, nodes) = (&scope.path, scope.nodes());
+        let (path, mut nodes) = (&scope.path, scope.nodes());
         let (state, timeline, hint) = match self {
             Source::Backup(backup) => {
                 let archive = backup.open()?;
@@ -121,6 +121,7 @@ impl Source {
                             warning.into_iter().for_each(&mut *notify);
                         }
                         Err(error) => return Err(error.into()),
+                        Ok((state, _)) if state.needs_whole_tree => nodes = Selection::all(),
                         Ok((_, true)) => selection.bypass_inexact_snapshot(&archive)?,
                         Ok((state, false)) => break state,
                     }
@@ -138,7 +139,10 @@ impl Source {
                     log_dir: log_dir.clone(),
                     ..Sources::default()
                 };
-                let state = sources.selected_at(at, &nodes)?;
+                let mut state = sources.selected_at(at, &nodes)?;
+                if state.needs_whole_tree {
+                    state = sources.tree_at(at)?;
+                }
                 let hint = state
                     .tree
                     .get(path)
@@ -151,6 +155,7 @@ impl Source {
             tree,
             zxid,
             time_ms,
+            ..
         } = state;
         let point = RestorePoint {
             timeline,

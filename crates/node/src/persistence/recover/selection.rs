@@ -37,6 +37,7 @@ pub struct Selection {
     /// The number of unselected top-level nodes that are still to be kept.
     top_level_sample: usize,
     pub(super) max_whole_tree_bytes: u64,
+    pub(super) checks_snapshot: bool,
 }
 
 impl Selection {
@@ -58,6 +59,7 @@ impl Selection {
             paths: HashMap::default(),
             top_level_sample: 0,
             max_whole_tree_bytes: MAX_WHOLE_TREE_BYTES,
+            checks_snapshot: false,
         };
         for root in roots {
             selection.insert(root, Depth::Subtree);
@@ -93,6 +95,12 @@ impl Selection {
     /// Drops the other nodes even from a small tree.
     pub fn strict(mut self) -> Selection {
         self.max_whole_tree_bytes = 0;
+        self
+    }
+
+    /// Also sums the digests of the nodes that are dropped; see [`Recovery::needs_whole_tree`](super::Recovery::needs_whole_tree).
+    pub fn checking_snapshot(mut self) -> Selection {
+        self.checks_snapshot = true;
         self
     }
 
