@@ -1,5 +1,6 @@
 //! Parses, formats and compares ACLs in the `scheme:id:perms` syntax of zkCli.sh.
 
+use zooid_proto::Jute as _;
 use zooid_proto::records::{Acl, perms, split_acl};
 
 /// Servers replace the hash of a `digest` entry with this for clients without the ADMIN permission.
@@ -42,6 +43,26 @@ pub fn parse_entry(entry: &str) -> Result<Acl<'_>, String> {
         bits |= perms::of(letter).ok_or(format!("Unknown perm type: {letter}"))?;
     }
     Ok(Acl::new(bits, scheme, id))
+}
+
+/// Parses entries that a file or a message lists separately.
+///
+/// # Errors
+/// As [`parse_entry`], or the list is empty.
+pub(crate) fn parse_entries(entries: &[String]) -> Result<Vec<Acl<'static>>, String> {
+    if entries.is_empty() {
+        return Err("the ACL is empty".to_owned());
+    }
+    let entries = entries.iter();
+    entries
+        .map(|entry| parse_entry(entry).map(Acl::into_owned))
+        .collect()
+}
+
+/// Whether `world:anyone` has all of the permissions `wanted`.
+pub fn is_granted_to_anyone(acl: &[Acl<'_>], wanted: i32) -> bool {
+    let open = acl.iter().filter(|entry| entry.id.scheme() == "world");
+    open.fold(0, |all, entry| all | entry.perms) & wanted == wanted
 }
 
 /// Returns the first user whose password hash the server has masked. Writing such an ACL would lock

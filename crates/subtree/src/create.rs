@@ -1,6 +1,18 @@
-//! Creates a node together with its missing ancestors.
+//! Creates single nodes: with their missing ancestors, or like a stored one.
+
+use std::time::Duration;
 
 use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode};
+use zooid_tree::EphemeralType;
+
+/// Returns the mode that recreates a stored node. Only its own session can recreate an ephemeral one.
+pub fn create_mode(class: EphemeralType) -> CreateMode {
+    match class {
+        EphemeralType::Container => CreateMode::Container,
+        EphemeralType::Ttl(ms) => CreateMode::Ttl(Duration::from_millis(ms.unsigned_abs())),
+        _ => CreateMode::Persistent,
+    }
+}
 
 /// Creates a node and any missing ancestors, which are persistent, empty and have the same ACL.
 ///

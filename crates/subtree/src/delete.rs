@@ -1,7 +1,12 @@
 //! Deletes subtrees, children first.
 
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use tokio::time::{MissedTickBehavior, interval};
 use zooid_client::{Client, Error, ErrorCode};
 
+use crate::filter::Filter;
 use crate::path::is_within;
 use crate::read::NodeReadResult;
 use crate::tracker::{OperationError, Problem, ProgressTracker};
@@ -24,6 +29,16 @@ impl Default for DeleteOptions {
             unchanged_since: None,
         }
     }
+}
+
+/// Fewer deletions than this never need consent.
+const MIN_MASS_DELETE: u64 = 10;
+/// With a rate limit, the deletes of one second are spread over this many transactions.
+const BATCHES_PER_SECOND: u32 = 10;
+
+/// Whether a restore, an import or a link needs consent to delete so many of a subtree's `total` nodes.
+pub fn is_mass_delete(deletions: u64, total: u64) -> bool {
+    deletions >= MIN_MASS_DELETE && deletions * 2 > total
 }
 
 /// Turns the pre-order of a walk into the post-order that deletes require.
@@ -92,6 +107,45 @@ pub async fn delete_subtree(
         };
         writer.protect(path);
         tracker.problem(problem)?;
+    }
+}
+
+/// Deletes the nodes of a depth-first `walker` that match `filter`, at most `rate` per second. A match stays, and counts
+/// as failed, if one of its children does or if it changes meanwhile.
+///
+/// # Errors
+/// The root does not exist, the session was lost, or too many nodes remain.
+pub async fn delete_matching(
+    client: &Client,
+    mut walker: Walker,
+    filter: &Filter,
+    rate: NonZeroU32,
+    tracker: &mut ProgressTracker,
+) -> Result<(), OperationError> {
+    let batch_size = (rate.get().div_ceil(BATCHES_PER_SECOND) as usize).min(MAX_BATCH_OPS);
+    let mut batches = interval(Duration::from_secs(batch_size as u64) / rate.get());
+    batches.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut writer, mut order, mut queued) = (BatchWriter::new(client), PostOrder::default(), 0);
+    loop {
+        let visit = walker.next().await?;
+        while let Some(delete) = order.leave(visit.as_ref()) {
+            if queued % batch_size == 0 {
+                writer.flush().await?;
+                tracker.collect(&mut writer)?;
+                batches.tick().await;
+            }
+            queued += 1;
+            writer.push(delete, true).await?;
+        }
+        match visit {
+            None => return tracker.finish(writer).await,
+            Some(NodeReadResult::Node(node))
+                if node.path != "/" && filter.matches(&node.path, Some(&node.stat)) =>
+            {
+                order.enter(&node.path, Some(node.stat.version));
+            }
+            Some(visit) => _ = tracker.visit(visit)?,
+        }
     }
 }
 

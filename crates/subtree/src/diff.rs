@@ -110,9 +110,9 @@ impl Diff {
                     self.old.skip_within(&path, tracker).await?;
                     self.new.skip_within(&path, tracker).await?;
                 }
-                (Some(Item::Entry(old)), None) => return Ok(Some(Difference::Removed(old))),
-                (None, Some(Item::Entry(new))) => return Ok(Some(Difference::Added(new))),
-                (Some(Item::Entry(old)), Some(Item::Entry(new))) if !same(&old, &new) => {
+                (Some(Item::Entry(old, _)), None) => return Ok(Some(Difference::Removed(old))),
+                (None, Some(Item::Entry(new, _))) => return Ok(Some(Difference::Added(new))),
+                (Some(Item::Entry(old, _)), Some(Item::Entry(new, _))) if !same(&old, &new) => {
                     return Ok(Some(Difference::Changed(old, new)));
                 }
                 _ => {}
@@ -122,5 +122,5 @@ impl Diff {
 }
 
 fn same(a: &Entry, b: &Entry) -> bool {
-    a.data() == b.data() && a.ephemeral == b.ephemeral && acl::same(&a.acl(), &b.acl())
+    a.data() == b.data() && a.has_type_of(b.mode) && acl::same(&a.acl(), &b.acl())
 }

@@ -6,6 +6,9 @@
 //! - [`BatchWriter`] groups writes into transactions and reports the outcome of each.
 //! - [`sequence::Counters`] raises the sequence counters of copied nodes.
 //!
+//! Every copy, also that of a restore or a link, takes its subtree ACLs from [`protection`]. A one-off copy asks
+//! [`Preflight`] what the target would reject.
+//!
 //! The operations [`copy`], [`delete`], [`diff`], [`export`], [`outline`] and [`usage`] are built on
 //! them. An operation reports progress and per-node problems through a [`ProgressTracker`] and continues;
 //! it returns an [`OperationError`] only if it cannot continue.
@@ -20,6 +23,8 @@ pub mod export;
 pub mod filter;
 pub mod outline;
 pub mod path;
+mod preflight;
+pub mod protection;
 pub mod quota;
 mod read;
 mod sample;
@@ -31,8 +36,9 @@ pub mod usage;
 mod walk;
 mod write;
 
-pub use create::{create_with_parents, ensure_path};
+pub use create::{create_mode, create_with_parents, ensure_path};
 pub use delete::delete_all;
+pub use preflight::{ChildWrites, Preflight};
 pub use read::{
     MAX_IN_FLIGHT, Node, NodeReadResult, ReadFields, UnreadableNode, last_zxid, read_node,
     read_nodes,

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use zooid_proto::path::parent;
+use zooid_proto::reserved::SYSTEM_SUBTREES;
 
 /// Returns the path of the child `name` of `parent`.
 pub fn child(parent: &str, name: &str) -> String {
@@ -15,6 +16,11 @@ pub fn child(parent: &str, name: &str) -> String {
 /// Returns `true` if `path` is `root` or one of its descendants.
 pub fn is_within(path: &str, root: &str) -> bool {
     relative(path, root).is_some()
+}
+
+/// Returns `true` if `path` is within `/zooid` or `/zookeeper`, which no copy changes.
+pub fn is_reserved(path: &str) -> bool {
+    SYSTEM_SUBTREES.iter().any(|top| is_within(path, top))
 }
 
 /// Returns the ancestors of `path`, nearest first and ending with `/`.

@@ -85,6 +85,14 @@ pub struct UnreadableNode {
     pub acl: Option<Vec<Acl<'static>>>,
 }
 
+impl Node {
+    /// Returns the node's type, if the server reveals it. Every server does for an ephemeral node.
+    pub(crate) fn known_mode(&self) -> Option<CreateMode> {
+        self.mode
+            .or((self.stat.ephemeral_owner != 0).then_some(CreateMode::Ephemeral))
+    }
+}
+
 impl UnreadableNode {
     /// Returns the `NoAuth` error for this node.
     pub fn error(&self) -> Error {

@@ -10,7 +10,6 @@ use std::fmt;
 use zooid_client::internal::expecting_denial;
 use zooid_client::{Client, Error, ErrorCode, Stat};
 use zooid_proto::HIGH_CHILD_COUNTER;
-use zooid_proto::path::{name, parent};
 
 use crate::read::{MAX_IN_FLIGHT, NodeReadResult, ReadFields, read_nodes};
 use crate::write::{BatchWriter, Status, commit, jump_writes};
@@ -133,14 +132,6 @@ impl Counters {
         }
     }
 
-    /// Requires new sequential siblings of `path` to sort after it, if it has a [`suffix`]. Use this
-    /// only when the original's counter is unknown: it cannot account for deleted children.
-    pub fn require_after(&mut self, path: &str) {
-        if let (Some(parent), Some(number)) = (parent(path), suffix(name(path))) {
-            self.require(parent, number + 1);
-        }
-    }
-
     /// Raises each counter that is below its bound, and returns those that could not be raised.
     /// Nodes that do not exist are skipped. Call this after the children have been created.
     ///
@@ -236,9 +227,8 @@ mod tests {
     #[test]
     fn the_highest_bound_wins() {
         let mut counters = Counters::default();
-        for path in ["/", "/q/i-0000000007", "/q/i-0000000002", "/0000000001"] {
-            counters.require_after(path);
-        }
+        counters.require("/", 2);
+        counters.require("/q", 8);
         counters.require("/q", 3);
         counters.require("/leaf", 0);
         let bounds: Vec<_> = counters.0.into_iter().collect();

@@ -4,6 +4,7 @@ use std::io;
 
 use zooid_client::Error;
 
+use crate::protection::Exposure;
 use crate::read::{Node, NodeReadResult};
 use crate::sequence::CounterFailure;
 use crate::write::{BatchWriter, Status, Write};
@@ -34,6 +35,12 @@ pub enum OperationError {
     /// A problem prevents an atomic operation, and nothing was changed.
     #[error("{0}")]
     Aborted(Problem),
+    /// The plan has found this many problems, and nothing was changed.
+    #[error("{} cannot be copied exactly, so nothing was changed", if *.0 == 1 { "1 node".to_owned() } else { format!("{} nodes", .0) })]
+    Inexact(u64),
+    /// The copy would be open to anyone, and nothing was changed.
+    #[error("{0}. Nothing was changed. To accept the target's access, add --accept-target-access")]
+    Exposed(#[from] Exposure),
     /// Too many nodes had a problem.
     #[error("stopped after {MAX_PROBLEMS} errors: fix their cause and run the command again")]
     TooManyProblems,
@@ -69,6 +76,31 @@ pub enum Problem {
         /// Whether the data differs. Otherwise only the ACL does.
         data_differs: bool,
     },
+    /// The destination exists with another type, which no write can change, and overwriting is off.
+    #[error("Node already exists: {0}, with a different type")]
+    TypeConflict(String),
+    /// The server closes a connection that sends the node.
+    #[error(
+        "{path}: the data has {bytes} bytes, and the server rejects requests above jute.maxbuffer (1 MiB by default): raise that limit"
+    )]
+    TooLarge {
+        /// The destination.
+        path: String,
+        /// The length of the data.
+        bytes: usize,
+    },
+    /// The server has TTL nodes disabled.
+    #[error("{0}: the server does not allow TTL nodes: set extendedTypesEnabled=true")]
+    TtlUnsupported(String),
+    /// The server rejects the ACL.
+    #[error("{0}: the server rejects its ACL: enable the schemes that it names")]
+    InvalidAcl(String),
+    /// The node's ACL would deny this client the creation of its children, and no working ACL helps.
+    #[error("{0}: its ACL would deny you the creation of its children: authenticate first")]
+    ChildrenDenied(String),
+    /// The destination is in a subtree of the server's own state.
+    #[error("{0}: /zooid and /zookeeper hold the server's own state, which no copy changes")]
+    Reserved(String),
     /// The node was not deleted, because another client changed it during the operation.
     #[error("{0}: not deleted, because another client changed it during the operation")]
     Modified(String),
@@ -191,9 +223,9 @@ impl ProgressTracker {
         self.collect(&mut writer)
     }
 
-    /// Reports a counter that was not raised. A bound that was inferred from a name is only a warning.
-    pub(crate) fn counter_failed(&mut self, failure: CounterFailure, inferred: bool) {
-        self.summary.counters_failed += u64::from(!inferred);
+    /// Reports a counter that was not raised.
+    pub(crate) fn counter_failed(&mut self, failure: CounterFailure) {
+        self.summary.counters_failed += 1;
         self.observer.problem(&Problem::Counter(failure));
     }
 }

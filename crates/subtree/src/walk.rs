@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
+use zooid_client::internal::server_path;
 use zooid_client::{ChildPages, Client, Error, ErrorCode};
+use zooid_proto::reserved::SYSTEM_SUBTREES;
 
 use crate::path::{child, is_within};
 use crate::read::{
@@ -175,6 +177,12 @@ impl Walker {
         self
     }
 
+    /// Omits `/zookeeper` and `/zooid`, the server's own state, unless the root is within them.
+    pub fn without_system_nodes(self) -> Walker {
+        let has_chroot = server_path(&self.client, "/") != "/";
+        self.skip(move |path| !has_chroot && SYSTEM_SUBTREES.contains(&path))
+    }
+
     /// Treats a missing root as an empty subtree instead of an error.
     pub fn allow_missing_root(mut self) -> Walker {
         self.allow_missing_root = true;
@@ -191,6 +199,13 @@ impl Walker {
     pub fn breadth_first(mut self, max_nodes: usize) -> Walker {
         self.breadth_first = Some(max_nodes);
         self
+    }
+
+    /// Starts again at `root`, with the same options.
+    pub(crate) fn restart(&mut self, root: &str) {
+        self.root = Some(root.to_owned());
+        self.queue.clear();
+        (self.buffered, self.unread, self.dropped, self.read) = (0, 0, 0, 0);
     }
 
     /// Returns the number of nodes that are known to exist but have not been returned.

@@ -107,7 +107,7 @@ impl Write {
         }
     }
 
-    fn op_count(&self) -> usize {
+    pub(crate) fn op_count(&self) -> usize {
         match self {
             Write::RaiseCounter { steps, .. } => (*steps as usize).saturating_mul(2),
             _ => 1,

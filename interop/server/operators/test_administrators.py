@@ -149,7 +149,7 @@ def test_no_tool_brings_a_credential_back(server):
     revocation = json.loads(succeeds("cli", "--json", *local, "stat", PARENT))["stat"]["pzxid"]
 
     says(server.request("POST", "/commands/restore", snapshot, Authorization="digest x:y").text, "only an administrator")
-    says(fails("cli", *local, "import", "-f", "export.json").lower(), "acl")
+    says(fails("cli", *local, "import", "-f", "export.json"), "which no copy changes")
     says(zooid("undo", revocation, "--data-dir", server.data, *local).stderr, "Use zooid admin")
     same(names("--config", server.config), [])
 

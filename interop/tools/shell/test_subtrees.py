@@ -39,6 +39,11 @@ def orchard(lab, top="/app"):
     )
 
 
+UNTYPED = "the source does not reveal node types, so the new nodes are persistent\n"
+ON_JAVA = UNTYPED if AGAINST_JAVA else ""
+EXPORT_ON_JAVA = "the server does not reveal node types, so containers and TTL nodes are exported as persistent nodes\n" if AGAINST_JAVA else ""
+
+
 def test_trees_show_sizes(lab):
     orchard(lab)
     lab.cli("tree", "/app").ok(
@@ -86,7 +91,7 @@ def test_data_are_searched(lab):
 
 def test_cp_copies_data_and_acls(lab):
     orchard(lab)
-    lab.cli("cp", "-r", "/app", "/copy").ok(err="8 nodes copied, in one transaction\n")
+    lab.cli("cp", "-r", "/app", "/copy").ok(err=ON_JAVA + "8 nodes copied, in one transaction\n")
     lab.cli("diff", "/app", "/copy").ok()
     same(lab.cli("getAcl", "/copy/locked").out, lab.cli("getAcl", "/app/locked").out)
     # Again: there is nothing left to do.
@@ -97,7 +102,7 @@ def test_cp_copies_data_and_acls(lab):
     lab.cli("cp", "-r", "-f", "/app", "/copy").ok(err="1 node copied, in one transaction\n")
     lab.cli("get", "/copy/größe").ok("12\n")
     lab.cli("cp", "/app/config", "/copy/binary/").ok(
-        err="the children of /app/config were not copied: use cp -r\n1 node copied, in one transaction\n"
+        err="the children of /app/config were not copied: use cp -r\n" + ON_JAVA + "1 node copied, in one transaction\n"
     )
     lab.cli("ls", "/copy/binary/config").ok("[]\n")
     lab.cli("cp", "-r", "/app", "/app/x").fails("cannot copy /app into itself (/app/x)\n")
@@ -107,9 +112,9 @@ def test_cp_copies_data_and_acls(lab):
 def test_sequence_numbers_continue_in_a_copy(lab):
     """Those of a queue from which items were taken: the copy has had fewer children than the numbers say."""
     grown(lab, "create /q", *["create -s /q/i- x"] * 4, "delete /q/i-0000000000", "delete /q/i-0000000001")
-    lab.cli("cp", "-r", "/q", "/copy").ok(err="3 nodes copied, in one transaction\n")
-    lab.cli("import", "-", "/back", stdin=lab.cli("export", "/q").out).ok(err="3 nodes imported, in one transaction\n")
-    lab.cli("mv", "-r", "/q", "/moved").ok(err="3 nodes moved, in one transaction\n")
+    lab.cli("cp", "-r", "/q", "/copy").ok(err=ON_JAVA + "3 nodes copied, in one transaction\n")
+    lab.cli("import", "-", "/back", stdin=lab.cli("export", "/q").out).ok(err=ON_JAVA + "3 nodes imported, in one transaction\n")
+    lab.cli("mv", "-r", "/q", "/moved").ok(err=ON_JAVA + "3 nodes moved, in one transaction\n")
     for path in ("/copy", "/back", "/moved"):
         lab.cli("create", "-s", f"{path}/i-").ok(err=f"Created {path}/i-0000000004\n")
         lab.cli("ls", path).ok("[i-0000000002, i-0000000003, i-0000000004]\n")
@@ -118,7 +123,7 @@ def test_sequence_numbers_continue_in_a_copy(lab):
 def test_moves_are_one_transaction_or_say_so(lab):
     orchard(lab)
     lab.cli("mv", "/app", "/new").fails("Node not empty: /app (mv -r moves a subtree)\n")
-    lab.cli("mv", "-r", "/app", "/new").ok(err="8 nodes moved, in one transaction\n")
+    lab.cli("mv", "-r", "/app", "/new").ok(err=ON_JAVA + "8 nodes moved, in one transaction\n")
     lab.cli("ls", "/").ok("[new]\n")
     lab.cli("get", "/new/two words").ok("x\n")
     result = lab.cli(stdin="create -e /new/mine\nmv -r /new /newer\n")
@@ -127,20 +132,20 @@ def test_moves_are_one_transaction_or_say_so(lab):
     # More than one transaction holds.
     lines = ['{"path":"/many"}'] + ['{"path":"/many/%04d","text":"%d"}' % (node, node) for node in range(1200)]
     same(lab.cli("import", "-", stdin="\n".join(lines)).code, 0)
-    # One that may not be read ends the move before anything is deleted.
+    # One that may not be read ends the move before anything is written.
     grown(lab, "create /many/shut x digest:bob:abcdefghijklmnopqrstuvwxyz1=:cdrwa")
     rest = "run `cp -r /many /half` and, only if that succeeds, `rm -r /many`"
     result = lab.cli("mv", "-r", "/many", "/half")
-    same((result.code, f"/many is complete. To finish, {rest}\n" in result.err), (1, True), result.err)
+    same((result.code, "nothing was changed" in result.err), (1, True), result.err)
+    grown(lab, "create /half")
     lab.cli("mv", "-r", "/many", "/half").fails(f"Node already exists: /half (to finish an interrupted move, {rest})\n")
     grown(lab, "delete /many/shut")
     result = lab.cli("mv", "-r", "/many", "/moved")
-    same((result.code, result.err.split(",")[0]), (0, "1201 nodes moved"), result.err)
+    same((result.code, result.err.split(",")[0]), (0, ON_JAVA.split(",")[0] or "1201 nodes moved"), result.err)
     same("other clients may have seen a partial result" in result.err, True, result.err)
     lab.cli("getAllChildrenNumber", "/moved").ok("1200\n")
     lab.cli("get", "/moved/1199").ok("1199\n")
     lab.cli("stat", "/many").fails("Node does not exist: /many\n")
-    lab.cli("cp", "-r", "/moved", "/half").ok(err="0 nodes copied, nothing to change\n")
     # A node that stays in the source can be newer than its copy. The advice must not lose it.
     grown(lab, "create /moved/kept x world:anyone:crwa", "create /moved/kept/child old")
     result = lab.cli("mv", "-r", "/moved", "/last")
@@ -155,8 +160,8 @@ def test_export_and_import_round_trip(lab):
     orchard(lab)
     for name in ("app.json", "app.tar", "app.tar.gz"):
         file = os.path.join(lab.directory, name)
-        lab.cli("export", "/app", file).ok(err=f"8 nodes exported to {file}\n")
-        lab.cli("import", file, "/back").ok(err="8 nodes imported, in one transaction\n")
+        lab.cli("export", "/app", file).ok(err=EXPORT_ON_JAVA + f"8 nodes exported to {file}\n")
+        lab.cli("import", file, "/back").ok(err=ON_JAVA + "8 nodes imported, in one transaction\n")
         lab.cli("diff", "/app", "/back").ok()
         lab.cli("diff", "-file", file, "/back").ok()
         grown(lab, "set /back/config changed", "delete /back/binary", "create /back/new 1")
@@ -167,7 +172,7 @@ def test_export_and_import_round_trip(lab):
             "- /binary (3 bytes)\n~ /config data (13 bytes to 7 bytes)\n    -host=a\tport=1\n    +changed\n+ /new (1 bytes)\n",
         )
         lab.cli("import", "-f", file, "/back").ok(
-            err="kept 1 node not in the file, such as /back/new: import --delete removes such nodes\n"
+            err=ON_JAVA + "kept 1 node not in the file, such as /back/new: import --delete removes such nodes\n"
             "2 nodes imported, in one transaction\n"
         )
         lab.cli("import", "--delete", file, "/back").ok(err="0 nodes imported and 1 deleted, in one transaction\n")
@@ -176,7 +181,7 @@ def test_export_and_import_round_trip(lab):
     # From one shell into another, and where it was.
     whole = lab.cli("export", "/app")
     grown(lab, "deleteall /app")
-    lab.cli("import", "-", stdin=whole.out).ok(err="8 nodes imported, in one transaction\n")
+    lab.cli("import", "-", stdin=whole.out).ok(err=ON_JAVA + "8 nodes imported, in one transaction\n")
     same(lab.cli("export", "/app").out, whole.out)
     lab.cli("diff", "-file", "-", stdin=whole.out).ok()
     lab.cli("import", "-", stdin="{}").fails("-: missing field `path` at line 1 column 2\n")
@@ -189,7 +194,7 @@ def test_export_writes_into_a_fifo(lab):
     os.mkfifo(pipe)
     reader = subprocess.Popen(["cat", pipe], stdout=subprocess.PIPE)
     try:
-        lab.cli("export", "/app", pipe).ok(err=f"1 node exported to {pipe}\n")
+        lab.cli("export", "/app", pipe).ok(err=EXPORT_ON_JAVA + f"1 node exported to {pipe}\n")
         same(reader.communicate(timeout=DEADLINE_S)[0].decode(), lab.cli("export", "/app").out)
     finally:
         reader.kill()
@@ -199,7 +204,7 @@ def test_export_writes_into_a_fifo(lab):
 def test_an_archive_is_edited_as_files(lab):
     orchard(lab)
     file, folder = os.path.join(lab.directory, "edit.tar"), os.path.join(lab.directory, "edit")
-    lab.cli("export", "/app", file).ok(err=f"8 nodes exported to {file}\n")
+    lab.cli("export", "/app", file).ok(err=EXPORT_ON_JAVA + f"8 nodes exported to {file}\n")
     os.mkdir(folder)
     subprocess.run(["tar", "xf", file, "-C", folder], check=True)
     with open(f"{folder}/größe", "w") as node:
@@ -207,17 +212,17 @@ def test_an_archive_is_edited_as_files(lab):
     with open(f"{folder}/config/new", "w") as node:
         node.write("1")
     subprocess.run(["tar", "cf", file, "-C", folder, "."], check=True)
-    lab.cli("import", "-f", file, "/app").ok(err="2 nodes imported, in one transaction\n")
+    lab.cli("import", "-f", file, "/app").ok(err=ON_JAVA + "2 nodes imported, in one transaction\n")
     lab.cli("get", "/app/größe").ok("14\n")
     lab.cli("getAcl", "/app/locked").ok(lab.cli("getAcl", "/app/locked").out)
 
 
 def test_ephemeral_nodes_stay_with_their_session(lab):
     out = lab.cli(stdin="create /app\ncreate -e /app/mine x\nexport /app\n").out
-    same([json.loads(line).get("ephemeral") for line in out.splitlines()], [None, True])
+    same([json.loads(line).get("ephemeral") for line in out.splitlines()], [None, True, None])
     lab.cli("import", "-", "/back", stdin=out).ok(
         err="1 node skipped: -e creates ephemeral nodes in this session\n"
-        "1 node imported, in one transaction\n"
+        + ON_JAVA + "1 node imported, in one transaction\n"
     )
     lab.cli("ls", "/back").ok("[]\n")
 
@@ -229,15 +234,12 @@ def test_hidden_passwords_are_not_copied(lab):
     require("bob:x\n" in acl, f"the server does not mask the password: {acl}")
     result = lab.cli("cp", "-r", "/app", "/copy")
     same((result.code, "hides the password" in result.err), (1, True), result.err)
-    lab.cli("ls", "/copy").ok("[]\n")
+    lab.cli("ls", "/").ok("[app]\n")
 
 
-def test_denied_create_in_a_copy_is_explained(lab):
+def test_denied_create_in_a_move_is_explained(lab):
     grown(lab, "create /app", "create /app/key x", "setAcl /app world:anyone:rda")
     why = "(the ACL of {0} denies CREATE: authenticate as a user who has it, or as super)\n"
-    result = lab.cli("cp", "-r", "/app", "/copy")
-    same(result.code, 1)
-    same(result.err.splitlines(True)[0], "Insufficient permission : /copy/key " + why.format("/copy"))
     lab.cli("mv", "-r", "/app", "/moved").fails("Insufficient permission : /moved/key " + why.format("/moved"))
     lab.cli("get", "/app/key").ok("x\n")
 
@@ -292,11 +294,10 @@ def test_every_command_has_json_output(lab):
         ("grep 2 /", "line"),
         ("cp /a /c", "copied"),
         ("mv /c /d", "moved"),
-        ("export /a", "path"),
         ("rm /d", "deleted"),
     ]:
         result = lab.cli(*line.split(), "--json")
-        same((result.code, result.err), (0, ""), line)
+        same((result.code, result.err.removeprefix(ON_JAVA)), (0, ""), line)
         for text in result.out.splitlines():
             if key not in json.loads(text):
                 raise Failure(f"{line}: {text} has no {key}")
@@ -345,8 +346,8 @@ def test_export_survives_a_restart(lab):
         lab.server.kill()
         lab.server.start().wait_ready()
         found = (begin + export.stdout.read()).splitlines()
-        same((export.wait(), len(found)), (0, nodes + 1))
-        same(json.loads(found[-1])["path"], f"/app/{nodes - 1:04}")
+        same((export.wait(), len(found)), (0, nodes + 2))
+        same(json.loads(found[-2])["path"], f"/app/{nodes - 1:04}")
     finally:
         export.kill()
         export.wait()
@@ -397,10 +398,12 @@ def test_sequence_counters_survive_without_sequential_children(lab):
     same(lab.cli("mv", "-r", "/locks", "/moved").code, 0)
     for path in copies:
         lab.cli("create", "-s", f"{path}/l/x-").ok(err=f"Created {path}/l/x-0000000010\n")
-    # A counter that cannot be raised is a failure, but a name that only looks sequential is not.
-    result = lab.cli("import", "-", stdin='{"path":"/far","acl":["world:anyone:cdrw"],"next_sequence":5000000}')
-    same((result.code, "/far: cannot raise the sequence counter from 0 to 5000000" in result.err), (1, True), result.err)
-    same(lab.cli("import", "-", stdin='{"path":"/ids","acl":["world:anyone:cdrw"]}{"path":"/ids/0123456789"}').code, 0)
+    # A name that only looks sequential raises no counter.
+    same(lab.cli("import", "-", stdin='{"path":"/ids"}{"path":"/ids/0123456789"}').code, 0)
+    lab.cli("create", "-s", "/ids/x-").ok(err="Created /ids/x-0000000001\n")
+    result = lab.cli("import", "-", stdin='{"path":"/far","next_sequence":2000000000}')
+    same((result.code, "/far: cannot raise the sequence counter from 0 to 2000000000" in result.err), (1, True), result.err)
+    same(lab.cli("stat", "/far").code, 1)
 
 
 @zooid_only
@@ -413,9 +416,9 @@ def test_copies_continue_a_counter_beyond_the_steps(lab):
     result = lab.cli("import", "-", stdin='{"path":"/copy/q","next_sequence":1600000000}')
     same((result.code, "0 nodes imported, but sequence counters were raised" in result.err), (0, True), result.err)
     lab.cli("setAcl", "/moved/q", "world:anyone:cdrw").ok()
-    result = lab.cli("mv", "-r", "/moved", "/again")
-    same((result.code, "needs ADMIN" in result.err, "Nothing was moved" in result.err), (1, True, True), result.err)
-    lab.cli("ls", "/").ok("[copy, moved]\n")
+    same(lab.cli("mv", "-r", "/moved", "/again").code, 0)
+    lab.cli("getAcl", "/again/q").ok("'world,'anyone\n: cdrw\n")
+    lab.cli("create", "-s", "/again/q/x-").ok(err="Created /again/q/x-1500000001\n")
 
 
 def test_diff_does_not_report_an_unreadable_node_as_missing(lab):
@@ -533,7 +536,7 @@ def test_a_directory_above_one_megabyte(lab):
     same(lab.cli("ls", "/wide").out == f"[{', '.join(names)}]\n", True, "the sorted names")
     listing = json.loads(lab.cli("ls", "-s", "--json", "/wide").out)
     same((listing["children"] == names, listing["path"], listing["stat"]["children"]), (True, "/wide", 3000))
-    same(len(output_of(lab, "export", "/wide").splitlines()), 3001)
+    same(len(output_of(lab, "export", "/wide").splitlines()), 3002)
 
     def warnings():
         return [line for line in lab.server.log().splitlines() if "that Java clients accept" in line and f"{lab.root}/wide" in line]

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use clap::Args;
 use zooid_config::{Config, examine};
+use zooid_ops::access::subtree_acls::AdministratorInstaller;
 use zooid_ops::addresses::locate;
 use zooid_ops::administrator::Administrator;
 use zooid_options::{Connection, ConnectionArgs, SessionArgs, SettingOrigin};
@@ -62,6 +63,17 @@ impl LocalMember {
     }
 }
 
+/// Returns what installs subtree ACLs with an administrator's secret or the super user's login.
+pub(crate) fn remote_installer(connection: &Connection) -> AdministratorInstaller {
+    let Connection {
+        servers,
+        security,
+        auth,
+        ..
+    } = connection.clone();
+    AdministratorInstaller::Remote(servers, security, auth)
+}
+
 /// The arguments that select an ensemble, under whichever flags a command has them.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
@@ -97,8 +109,30 @@ impl<'a> Target<'a> {
         self,
         reach: Reach,
     ) -> anyhow::Result<(Connection, Option<LocalMember>)> {
+        let (connection, member, _) = self.resolve_all(reach)?;
+        let member = member.filter(|_| connection.security.administrator().is_none());
+        Ok((connection, member))
+    }
+
+    /// Also returns what installs subtree ACLs with the connection's credential.
+    pub(crate) fn resolve_with_installer(
+        self,
+        reach: Reach,
+    ) -> anyhow::Result<(Connection, AdministratorInstaller)> {
+        let (connection, member, uses_token) = self.resolve_all(reach)?;
+        let installer = match member.filter(|_| uses_token) {
+            Some(LocalMember { config, tls }) => {
+                AdministratorInstaller::Local(Box::new(config), tls)
+            }
+            None => remote_installer(&connection),
+        };
+        Ok((connection, installer))
+    }
+
+    /// The last value says whether the connection uses the member's token.
+    fn resolve_all(self, reach: Reach) -> anyhow::Result<(Connection, Option<LocalMember>, bool)> {
         let Some(file) = self.selecting_file() else {
-            return Ok((self.resolve_named()?, None));
+            return Ok((self.resolve_named()?, None, false));
         };
         let config = read_config(file);
         let local = config
@@ -109,7 +143,9 @@ impl<'a> Target<'a> {
             false => without_current_context(self.session)?,
         };
         let tls = connection.security.tls.clone();
-        match local.filter(|_| !has_login(&connection)) {
+        let local = local.filter(|_| !has_login(&connection));
+        let uses_token = local.is_some();
+        match local {
             Some(config) => {
                 (connection.servers, connection.security) =
                     locate::local_member(config, connection.security.tls)?
@@ -127,8 +163,11 @@ impl<'a> Target<'a> {
             }
         }
         connection.servers_origin = SettingOrigin::Flag;
-        let config = config.filter(|_| connection.security.administrator().is_none());
-        Ok((connection, config.map(|config| LocalMember { config, tls })))
+        Ok((
+            connection,
+            config.map(|config| LocalMember { config, tls }),
+            uses_token,
+        ))
     }
 
     /// The file supplies only the TLS settings here, and only for its own members.

@@ -3,10 +3,9 @@
 mod identity;
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use zooid_backup::PointInTime;
-use zooid_client::{Client, CreateMode, Data, Error, ErrorCode, Op, OpResult, Stat};
+use zooid_client::{Client, Data, Error, ErrorCode, Op, OpResult, Stat};
 use zooid_proto::path::CONFIG;
 use zooid_proto::reserved;
 use zooid_proto::reserved::is_guarded;
@@ -332,11 +331,7 @@ fn operations(change: &NodeChange) -> Vec<Op<'_>> {
         path,
         data: Data::from(node.data.as_deref()),
         acl: &node.acl,
-        mode: match node.owner_class() {
-            EphemeralType::Container => CreateMode::Container,
-            EphemeralType::Ttl(ms) => CreateMode::Ttl(Duration::from_millis(ms.unsigned_abs())),
-            _ => CreateMode::Persistent,
-        },
+        mode: zooid_subtree::create_mode(node.owner_class()),
     });
     delete.into_iter().chain(create).collect()
 }

@@ -322,12 +322,13 @@ impl Remote {
     /// Moves a subtree with its ACLs. Nothing is deleted unless everything was copied.
     pub(crate) fn move_tree(&self, from: &str, to: &str) -> Result<(), Errno> {
         let mut tracker = ProgressTracker::new(());
-        let moved =
-            self.write(async |client| move_subtree(client, from, to, &mut tracker, drop).await)?;
+        let moved = self.write(async |client| {
+            move_subtree(client, (from, to), false, &mut tracker, drop).await
+        })?;
         let summary = tracker.summary();
         match moved {
-            Ok(()) if summary.failed + summary.counters_failed == 0 => Ok(()),
-            Ok(()) => {
+            Ok(_) if summary.failed + summary.counters_failed == 0 => Ok(()),
+            Ok(_) => {
                 tracing::warn!(from, to, "move incomplete: check both subtrees");
                 Err(Errno::EIO)
             }

@@ -3,29 +3,48 @@
 use zooid_client::Client;
 
 use crate::delete::PostOrder;
-use crate::path::relative;
+use crate::export::ExportFile;
+use crate::path::{is_within, relative};
 use crate::read::NodeReadResult;
-use crate::source::Source;
 use crate::tracker::{OperationError, ProgressTracker};
 use crate::walk::Walker;
 use crate::write::BatchWriter;
 
-/// Returns the roots of the subtrees that `walker`, which starts at `root`, finds and that are
-/// missing from the file `source`. Ephemeral nodes do not count. A live source yields none.
-///
-/// # Errors
-/// The walk fails.
-pub async fn find_extra_nodes(
-    mut walker: Walker,
+/// The nodes of a destination that a file does not have. Ephemeral nodes do not count.
+#[derive(Debug, Default)]
+pub struct ExtraNodes {
+    /// The topmost ones.
+    pub roots: Vec<String>,
+    /// Their number, with their descendants.
+    pub count: u64,
+    /// The number of all nodes in the destination.
+    pub(super) total: u64,
+}
+
+/// Compares the subtree at `root` with `file`, and passes each extra node to `found`.
+pub(super) async fn find_extra_nodes(
+    client: &Client,
     root: &str,
-    source: &Source,
-) -> Result<Vec<String>, OperationError> {
-    let mut extra = Vec::new();
+    file: &ExportFile,
+    mut found: impl FnMut(&str),
+) -> Result<ExtraNodes, OperationError> {
+    let mut walker = Walker::new(client, root)
+        .without_child_names()
+        .without_system_nodes()
+        .allow_missing_root();
+    let mut extra = ExtraNodes::default();
     while let Some(visit) = walker.next().await? {
-        let path = relative(visit.path(), root).expect("the walk starts at the root");
-        if source.as_file().is_some_and(|file| !file.contains(path)) && !is_ephemeral(&visit) {
-            extra.push(visit.path().to_owned());
-            walker.skip_children();
+        let path = visit.path();
+        extra.total += 1;
+        if is_ephemeral(&visit)
+            || file.contains(relative(path, root).expect("the walk starts at the root"))
+        {
+            continue;
+        }
+        extra.count += 1;
+        found(path);
+        if !extra.roots.last().is_some_and(|last| is_within(path, last)) {
+            extra.roots.push(path.to_owned());
         }
     }
     Ok(extra)
@@ -36,7 +55,7 @@ pub async fn find_extra_nodes(
 ///
 /// # Errors
 /// The session was lost, or too many nodes have a problem.
-pub async fn delete_extra_nodes(
+pub(super) async fn delete_extra_nodes(
     client: &Client,
     roots: &[String],
     tracker: &mut ProgressTracker,

@@ -1,17 +1,26 @@
 //! Moves a subtree: atomically if it fits in one transaction, otherwise by copying and deleting.
 
-use zooid_client::{Client, Error, Stat};
+use zooid_client::internal::server_path;
+use zooid_client::{Client, Error};
 
-use super::{CopyOptions, SourceCounters, check_destination, copy, create};
+use super::{
+    CopyOptions, CopyPlan, CopyReport, Ephemerals, check_destination, check_unreserved, create,
+    ephemeral_error,
+};
+use crate::acl;
 use crate::delete::{DeleteOptions, delete_subtree};
 use crate::export::Entry;
 use crate::path::{absolute, is_within, relative};
+use crate::protection::Rules;
 use crate::read::last_zxid;
-use crate::sequence::{CounterFailure, MAX_STEPS, check_distant_raise, next_number};
+use crate::sequence::next_number;
 use crate::source::Source;
 use crate::tracker::{OperationError, Problem, ProgressTracker};
 use crate::walk::Walker;
 use crate::write::{MAX_BATCH_BYTES, MAX_BATCH_OPS, Write, commit, jump_writes};
+
+/// An atomic move raises a counter in steps up to this distance, which needs neither ADMIN permission nor Zooid.
+const MAX_ATOMIC_STEPS: u32 = 100;
 
 /// The state of a move that takes several transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,38 +40,41 @@ pub enum MovePhase {
 /// The subtree cannot be reproduced at `to`, the session was lost, or too many nodes have a problem.
 pub async fn move_subtree(
     client: &Client,
-    from: &str,
-    to: &str,
+    (from, to): (&str, &str),
+    accepts_target_access: bool,
     tracker: &mut ProgressTracker,
     mut on_phase: impl FnMut(MovePhase),
-) -> Result<(), OperationError> {
+) -> Result<CopyReport, OperationError> {
     if is_within(to, from) {
         return Err(OperationError::Precondition(format!(
             "cannot move {from} into itself ({to})"
         )));
     }
+    check_unreserved(client, from)?;
     check_destination(client, to).await?;
-    if move_atomically(client, from, to, tracker).await? {
-        return Ok(());
+    let options = CopyOptions {
+        ephemerals: Ephemerals::Refuse,
+        accepts_target_access,
+        ..CopyOptions::default()
+    };
+    let new_plan = async |tracker: &mut ProgressTracker| {
+        let source = Source::live(Walker::new(client, from), from);
+        CopyPlan::new(client, source, to, options, tracker).await
+    };
+    if !accepts_target_access && check_rules(client, from, to).await? {
+        // Only the nodes' own ACLs show whether they would be open.
+        new_plan(tracker).await?;
+    }
+    if let Some(report) = move_atomically(client, from, to, tracker).await? {
+        return Ok(report);
     }
     // Taken before the first read, so every change that the copy can miss has a higher zxid.
     let unchanged_since = Some(last_zxid(client).await?);
-    let mut walker = Walker::new(client, from).without_child_names();
-    while let Some(visit) = walker.next().await? {
-        if let Some(stat) = visit.stat() {
-            check_persistent(visit.path(), stat)?;
-            // The copy gets the same ACL. If another rule denies its jump, the source is not deleted.
-            if let Some(failure) = check_distant_raise(client, visit.path(), raise_of(stat)).await?
-            {
-                return Err(counter_error(&failure));
-            }
-        }
-    }
+    let mut plan = new_plan(tracker).await?;
     on_phase(MovePhase::Copying);
-    let mut source = Source::live(Walker::new(client, from), from);
-    copy(client, &mut source, to, CopyOptions::default(), tracker).await?;
+    plan.apply(client, None, tracker).await?;
     if tracker.summary.failed + tracker.summary.counters_failed > 0 {
-        return Ok(());
+        return Ok(plan.report);
     }
     on_phase(MovePhase::Deleting);
     let options = DeleteOptions {
@@ -73,89 +85,91 @@ pub async fn move_subtree(
     if tracker.summary.failed == 0 {
         on_phase(MovePhase::Done);
     }
-    Ok(())
+    Ok(plan.report)
 }
 
-/// Returns `false`, without writing, if the subtree is too large for one transaction.
+/// Fails if a rule within the source has no equal in the destination. Returns whether a rule protects a part of the source.
+async fn check_rules(client: &Client, from: &str, to: &str) -> Result<bool, OperationError> {
+    let rules = Rules::read(client).await?.unwrap_or_default();
+    let (from, to) = (server_path(client, from), server_path(client, to));
+    for (path, own) in &rules.0 {
+        let Some(moved) = relative(path, &from).map(|rest| absolute(&to, rest)) else {
+            continue;
+        };
+        let there = rules.nearest(&moved).and_then(|(_, acl)| acl);
+        if !own
+            .as_deref()
+            .zip(there)
+            .is_some_and(|(own, there)| acl::same(own, there))
+        {
+            return Err(OperationError::Precondition(format!(
+                "the subtree ACL for {path} would stay behind, so nothing was moved. Set the same one for {moved} with \
+                 `zooid subtree-acl set`, or add --accept-target-access"
+            )));
+        }
+    }
+    Ok(!rules.mapped(&from, &to).is_empty())
+}
+
+/// Returns `None`, without writing, if one transaction cannot make the move.
 async fn move_atomically(
     client: &Client,
     from: &str,
     to: &str,
     tracker: &mut ProgressTracker,
-) -> Result<bool, OperationError> {
+) -> Result<Option<CopyReport>, OperationError> {
     let mut walker = Walker::new(client, from).with_data().with_acl();
-    let mut counters = SourceCounters::default();
-    let (mut writes, mut deletes, mut bytes) = (Vec::new(), Vec::new(), 0);
-    // Each write of a jump, with the path and the counters to report if it is rejected.
-    let mut jumps = Vec::new();
+    let (mut writes, mut deletes, mut raises) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut report, mut ops, mut bytes) = (CopyReport::default(), 0, 0);
     while let Some(visit) = walker.next().await? {
         let node = visit.readable()?;
-        check_persistent(&node.path, &node.stat)?;
-        let (current, next) = raise_of(&node.stat);
+        let next = next_number(&node.stat);
+        let steps = next.saturating_sub(node.stat.num_children.unsigned_abs());
         let (path, version) = (node.path.clone(), Some(node.stat.version));
         let rest = relative(&path, from).expect("the walk starts at the root");
         let destination = absolute(to, rest);
         let entry = Entry::from_node(node, rest.to_owned());
+        if entry.is_ephemeral() {
+            return Err(ephemeral_error(&path));
+        }
         if let Some(user) = entry.masked_user() {
             return Err(OperationError::Aborted(Problem::MaskedAcl { path, user }));
         }
-        counters.add(&destination, &entry);
-        // No later steps could make up for a rejected jump, so it is part of the move.
-        if next.saturating_sub(current) > MAX_STEPS {
-            for write in jump_writes(&destination, next) {
-                bytes += write.size();
-                jumps.push((write, (path.clone(), (current, next))));
-            }
-        }
+        report.untyped += u64::from(entry.mode.is_none());
+        let raise = match steps {
+            0 => Vec::new(),
+            ..=MAX_ATOMIC_STEPS => vec![Write::RaiseCounter {
+                path: destination.clone(),
+                steps,
+            }],
+            _ => jump_writes(&destination, next).into(),
+        };
         let (create, delete) = (create(destination, entry), Write::Delete { path, version });
-        bytes += create.size() + delete.size();
+        for write in raise.iter().chain([&create, &delete]) {
+            (ops, bytes) = (ops + write.op_count(), bytes + write.size());
+        }
         writes.push(create);
         deletes.push(delete);
-        if writes.len() * 2 + jumps.len() > MAX_BATCH_OPS || bytes > MAX_BATCH_BYTES {
-            return Ok(false);
+        raises.extend(raise);
+        if ops > MAX_BATCH_OPS || bytes > MAX_BATCH_BYTES {
+            return Ok(None);
         }
     }
     let nodes = writes.len() as u64;
     writes.extend(deletes.into_iter().rev());
-    let all = writes.iter().chain(jumps.iter().map(|(write, _)| write));
-    if let Some((index, code)) = commit(client, all.collect()).await? {
-        if let Some(index) = index.checked_sub(writes.len()) {
-            let (path, counters) = jumps.swap_remove(index).1;
-            let (op, node) = ("Multi", path.clone());
-            let error = Error::Refused { op, path, code };
-            return Err(counter_error(&CounterFailure::new(node, counters, error)));
-        }
-        let (op, path) = ("Multi", writes[index].path().to_owned());
-        let problem = Problem::rejected(&writes[index], Error::Refused { op, path, code });
-        return Err(OperationError::Aborted(problem));
+    if let Some((index, code)) = commit(client, writes.iter().chain(&raises).collect()).await? {
+        // A copy has more ways to raise a counter, and explains if none is left.
+        let Some(write) = writes.get(index) else {
+            return Ok(None);
+        };
+        let (op, path) = ("Multi", write.path().to_owned());
+        return Err(OperationError::Aborted(Problem::rejected(
+            write,
+            Error::Refused { op, path, code },
+        )));
     }
     tracker.summary.written += nodes;
     tracker.summary.deleted += nodes;
     tracker.summary.transactions += 1;
-    counters.raise(client, tracker).await?;
-    Ok(true)
-}
-
-/// Returns the counter of a new copy that has all its children, and that of the original.
-fn raise_of(stat: &Stat) -> (u32, u32) {
-    (stat.num_children.unsigned_abs(), next_number(stat))
-}
-
-fn check_persistent(path: &str, stat: &Stat) -> Result<(), OperationError> {
-    match stat.ephemeral_owner {
-        0 => Ok(()),
-        _ => Err(OperationError::Precondition(format!(
-            "{path} is an ephemeral node, which only its session can create. Nothing was moved"
-        ))),
-    }
-}
-
-fn counter_error(failure: &CounterFailure) -> OperationError {
-    OperationError::Precondition(format!(
-        "{} has a sequence counter of {}, which a new node cannot be raised to ({}). \
-         Nothing was moved: to accept a lower counter, copy it and delete the original",
-        failure.path,
-        failure.required,
-        failure.reason()
-    ))
+    Ok(Some(report))
 }

@@ -1,16 +1,21 @@
 //! Opens an export: detects its format and validates all of it before the first entry is used.
 
 use std::collections::HashMap;
-use std::fs::File;
+use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
+use std::mem::replace;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flate2::read::MultiGzDecoder;
 use tempfile::SpooledTempFile;
+use zooid_client::CreateMode;
 use zooid_proto::text::{decode, is_utf16};
 
-use super::archive::ArchiveReader;
-use super::entry::Entry;
+use super::archive::{self, Extent};
+use super::directory;
+use super::entry::{Entry, Markers};
 use super::json::{JsonReader, MAX_VALUE_BYTES};
 use crate::path::{absolute, ancestors};
 use crate::tracker::OperationError;
@@ -37,39 +42,94 @@ enum Input {
     Stream(Box<dyn Read>),
 }
 
+/// An input that a reader owns, and that can still be rewound.
+#[derive(Clone)]
+struct SharedInput(Arc<Mutex<Box<dyn Seekable>>>);
+
+impl SharedInput {
+    fn lock(&self) -> MutexGuard<'_, Box<dyn Seekable>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn json_from(&self, start: u64) -> io::Result<Box<JsonReader<SharedInput>>> {
+        self.lock().seek(SeekFrom::Start(start))?;
+        Ok(Box::new(JsonReader::new(self.clone())))
+    }
+}
+
+impl Read for SharedInput {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.lock().read(buffer)
+    }
+}
+
 enum Reader {
-    Json(JsonReader<Box<dyn Seekable>>),
-    Archive(ArchiveReader<Box<dyn Seekable>>),
+    /// With the offset of the first object.
+    Json(Box<JsonReader<SharedInput>>, SharedInput, u64),
+    Archive(Vec<(Entry, Option<Extent>)>, Box<dyn Seekable>),
+    Directory(Vec<(Entry, Option<PathBuf>)>),
 }
 
 /// The relative paths in a file, stored as hashes.
 #[derive(Default)]
 struct PathSet {
     hasher: RandomState,
-    /// The value is `false` for a node that appears only as an ancestor.
-    paths: HashMap<u64, bool>,
+    paths: HashMap<u64, PathUse>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct PathUse {
+    is_listed: bool,
+    is_ancestor: bool,
 }
 
 impl PathSet {
     /// Returns `false` if the path was inserted before.
     fn insert(&mut self, path: &str) -> bool {
-        for ancestor in ancestors(path).take_while(|path| *path != "/") {
-            let key = self.hasher.hash_one(ancestor);
-            if self.paths.contains_key(&key) {
+        for ancestor in ancestors(path)
+            .map(|path| path.trim_suffix('/'))
+            .filter(|_| !path.is_empty())
+        {
+            let known = self
+                .paths
+                .entry(self.hasher.hash_one(ancestor))
+                .or_default();
+            if replace(&mut known.is_ancestor, true) {
                 break;
             }
-            self.paths.insert(key, false);
         }
-        self.paths.insert(self.hasher.hash_one(path), true) != Some(true)
+        !replace(
+            &mut self
+                .paths
+                .entry(self.hasher.hash_one(path))
+                .or_default()
+                .is_listed,
+            true,
+        )
+    }
+
+    fn get(&self, path: &str) -> Option<PathUse> {
+        self.paths.get(&self.hasher.hash_one(path)).copied()
+    }
+
+    fn of<L>(nodes: &[(Entry, L)]) -> PathSet {
+        let mut paths = PathSet::default();
+        nodes
+            .iter()
+            .for_each(|(entry, _)| _ = paths.insert(&entry.path));
+        paths
     }
 }
 
-/// A valid export in any format: JSON or tar, optionally compressed with gzip.
+/// A valid export in any format: a directory, or JSON or tar, optionally compressed with gzip.
 pub struct ExportFile {
     name: String,
     root: Option<String>,
     reader: Reader,
+    /// The number of entries that were read.
+    position: usize,
     paths: PathSet,
+    markers: Markers,
 }
 
 impl ExportFile {
@@ -78,6 +138,9 @@ impl ExportFile {
     /// # Errors
     /// The file cannot be read, has no nodes, or is invalid anywhere.
     pub fn open(path: &str) -> Result<ExportFile, OperationError> {
+        if Path::new(path).is_dir() {
+            return load_directory(path).map_err(|reason| input_error(path, reason));
+        }
         let input = File::open(path).and_then(|file| match file.metadata()?.is_file() {
             true => Ok(Input::File(file)),
             false => Ok(Input::Stream(Box::new(file))),
@@ -99,24 +162,89 @@ impl ExportFile {
         &self.name
     }
 
-    /// Returns the path that was exported. An archive does not record it.
+    /// Returns the path that was exported. An archive or a directory does not record it.
     pub fn root(&self) -> Option<&str> {
         self.root.as_deref()
     }
 
     /// Returns `true` if the file has the node at this relative path, or one of its descendants.
     pub(crate) fn contains(&self, path: &str) -> bool {
-        let key = self.paths.hasher.hash_one(path);
-        self.paths.paths.contains_key(&key)
+        self.paths.get(path).is_some()
+    }
+
+    /// Returns `true` if the file has a descendant of the node at this relative path.
+    pub(crate) fn has_children(&self, path: &str) -> bool {
+        self.paths.get(path).is_some_and(|it| it.is_ancestor)
+    }
+
+    /// Returns whether the export has the closing marker that it announces, or `None` if it announces none.
+    pub fn is_complete(&self) -> Option<bool> {
+        self.markers.is_announced.then_some(self.markers.is_closed)
     }
 
     pub(crate) fn next(&mut self) -> Result<Option<Entry>, OperationError> {
         let entry = match &mut self.reader {
-            Reader::Json(reader) => reader.next(),
-            Reader::Archive(reader) => reader.next().map_err(reason),
+            Reader::Json(reader, ..) => reader.next(),
+            Reader::Archive(nodes, input) => with_data(nodes.get(self.position), |extent| {
+                archive::read(input, *extent)
+            }),
+            Reader::Directory(nodes) => with_data(nodes.get(self.position), |file| fs::read(file)),
         };
-        entry.map_err(|reason| input_error(&self.name, reason))
+        self.position += 1;
+        let mut entry = entry.map_err(|reason| input_error(&self.name, reason))?;
+        if let Some(entry) = &mut entry
+            && self.markers.is_announced
+            && !self.markers.is_untyped
+        {
+            entry.mode.get_or_insert(CreateMode::Persistent);
+        }
+        Ok(entry)
     }
+
+    pub(crate) fn rewind(&mut self) -> Result<(), OperationError> {
+        self.position = 0;
+        if let Reader::Json(reader, input, start) = &mut self.reader {
+            *reader = input
+                .json_from(*start)
+                .map_err(|error| input_error(&self.name, reason(error)))?;
+        }
+        Ok(())
+    }
+
+    fn new(
+        name: &str,
+        root: Option<String>,
+        reader: Reader,
+        paths: PathSet,
+        markers: Markers,
+    ) -> Result<ExportFile, String> {
+        if paths.paths.is_empty() {
+            return Err("the file has no nodes".into());
+        }
+        Ok(ExportFile {
+            name: name.to_owned(),
+            root,
+            reader,
+            position: 0,
+            paths,
+            markers,
+        })
+    }
+}
+
+fn with_data<L>(
+    node: Option<&(Entry, Option<L>)>,
+    read: impl FnOnce(&L) -> io::Result<Vec<u8>>,
+) -> Result<Option<Entry>, String> {
+    let Some((entry, location)) = node else {
+        return Ok(None);
+    };
+    let data = location.as_ref().map(read).transpose();
+    let data = data.map_err(|error| format!(".{}: {error}", entry.path))?;
+    Ok(Some(Entry {
+        data: data.map(Some).or_else(|| entry.data.clone()),
+        ..entry.clone()
+    }))
 }
 
 fn input_error(file: &str, reason: String) -> OperationError {
@@ -136,42 +264,30 @@ fn load(name: &str, mut input: Input) -> Result<ExportFile, String> {
     }
     let is_archive = (header.get(TAR_MAGIC_OFFSET..))
         .is_some_and(|rest| rest.starts_with(b"ustar\0") || rest.starts_with(b"ustar  \0"));
-    let mut paths = PathSet::default();
-    let (reader, root) = if is_archive {
+    if is_archive {
         let mut input =
             input.read_twice(|input| io::copy(input, &mut io::sink()).map(drop).map_err(reason))?;
-        let mut reader = ArchiveReader::open(&mut input)?;
-        while let Some(entry) = reader.next().map_err(reason)? {
-            paths.insert(&entry.path);
-        }
-        (Reader::Archive(ArchiveReader::open(input)?), None)
-    } else {
-        if let Some((_, format)) = UNSUPPORTED.iter().find(|(m, _)| header.starts_with(m)) {
-            return Err(format!(
-                "{format} is not supported: use JSON or tar, optionally compressed with gzip"
-            ));
-        }
-        let (reader, root) = load_json(input, &header, &mut paths)?;
-        (Reader::Json(reader), root)
-    };
-    if paths.paths.is_empty() {
-        return Err("the file has no nodes".into());
+        let index = archive::index(&mut input)?;
+        let (markers, nodes) = (index.markers, index.into_nodes());
+        let paths = PathSet::of(&nodes);
+        return ExportFile::new(name, None, Reader::Archive(nodes, input), paths, markers);
     }
-    Ok(ExportFile {
-        name: name.to_owned(),
-        root,
-        reader,
-        paths,
-    })
+    if let Some((_, format)) = UNSUPPORTED.iter().find(|(m, _)| header.starts_with(m)) {
+        return Err(format!(
+            "{format} is not supported: use JSON or tar, optionally compressed with gzip"
+        ));
+    }
+    load_json(name, input, &header)
 }
 
-type FileReader = JsonReader<Box<dyn Seekable>>;
+fn load_directory(name: &str) -> Result<ExportFile, String> {
+    let index = directory::index(Path::new(name))?;
+    let (markers, nodes) = (index.markers, index.into_nodes());
+    let paths = PathSet::of(&nodes);
+    ExportFile::new(name, None, Reader::Directory(nodes), paths, markers)
+}
 
-fn load_json(
-    mut input: Input,
-    header: &[u8],
-    paths: &mut PathSet,
-) -> Result<(FileReader, Option<String>), String> {
+fn load_json(name: &str, mut input: Input, header: &[u8]) -> Result<ExportFile, String> {
     if is_utf16(header) {
         let mut bytes = Vec::new();
         let mut limited = input.into_stream().take(MAX_VALUE_BYTES + 1);
@@ -185,8 +301,8 @@ fn load_json(
         true => UTF8_BOM.len() as u64,
         false => 0,
     };
-    let mut root = None;
-    let mut input = input.read_twice(|input| {
+    let (mut root, mut markers, mut paths) = (None, Markers::default(), PathSet::default());
+    let input = input.read_twice(|input| {
         io::copy(&mut input.take(start), &mut io::sink()).map_err(reason)?;
         let mut reader = JsonReader::new(input);
         while let Some(entry) = reader.next()? {
@@ -195,11 +311,12 @@ fn load_json(
                 return Err(format!("{path} appears twice"));
             }
         }
-        root = reader.root;
+        (root, markers) = (reader.root, reader.markers);
         Ok(())
     })?;
-    input.seek(SeekFrom::Start(start)).map_err(reason)?;
-    Ok((JsonReader::new(input), root))
+    let input = SharedInput(Arc::new(Mutex::new(input)));
+    let reader = Reader::Json(input.json_from(start).map_err(reason)?, input, start);
+    ExportFile::new(name, root, reader, paths, markers)
 }
 
 impl Input {
@@ -213,7 +330,7 @@ impl Input {
             }
             Input::Stream(stream) => {
                 stream.take(HEADER_BYTES).read_to_end(&mut header)?;
-                let rest = std::mem::replace(stream, Box::new(io::empty()));
+                let rest = replace(stream, Box::new(io::empty()));
                 *stream = Box::new(Cursor::new(header.clone()).chain(rest));
             }
         }

@@ -1,21 +1,21 @@
-//! The JSON export format: one object per node, each after its parent.
+//! The JSON export format: one object per node, each after its parent, and a closing object.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::value::MapAccessDeserializer;
-use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use zooid_client::Acl;
-use zooid_proto::Jute as _;
+use zooid_client::{Acl, CreateMode};
 use zooid_proto::path::validate;
 
-use super::entry::Entry;
+use super::entry::{Entry, FORMAT, Markers};
 use crate::acl;
 use crate::display::json_line;
 use crate::path::{absolute, relative};
@@ -33,17 +33,34 @@ struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     base64: Option<Option<String>>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    container: bool,
+    /// Only in the closing object, which has no other key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    end: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     ephemeral: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    format: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     next_sequence: Option<u32>,
-    path: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    path: Option<String>,
     /// Printed by `get --json -s`. Only the server can set it.
     #[serde(default, rename = "stat", skip_serializing)]
     _stat: IgnoredAny,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    subtree_acl: Option<Vec<String>>,
     #[serde(default, deserialize_with = "present")]
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<Option<String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    untyped: bool,
 }
+
+/// The last line of a complete export.
+pub(super) const CLOSING_LINE: &str = r#"{"end":true}"#;
 
 /// Distinguishes `null` from an absent key.
 fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Option<String>>, D::Error> {
@@ -53,8 +70,9 @@ fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Option<String>>
 impl Record {
     /// Returns the entry with an absolute path.
     fn into_entry(self) -> Result<Entry, String> {
-        validate(&self.path).map_err(|error| format!("invalid path {:?}: {error}", self.path))?;
-        let invalid = |reason: String| format!("{}: {reason}", self.path);
+        let path = self.path.expect("only the closing object has no path");
+        validate(&path).map_err(|error| format!("invalid path {path:?}: {error}"))?;
+        let invalid = |reason: String| format!("{path}: {reason}");
         let data = match (self.text, self.base64) {
             (None, None) => None,
             (Some(Some(_)), Some(Some(_))) => {
@@ -67,29 +85,48 @@ impl Record {
             },
             _ => Some(None),
         };
-        let parse = |entry: &String| acl::parse_entry(entry).map(Acl::into_owned);
-        let acl = match self.acl {
-            None => None,
-            Some(acl) if acl.is_empty() => return Err(invalid(r#""acl" is empty"#.into())),
-            Some(acl) => Some(acl.iter().map(parse).collect::<Result<_, _>>()),
+        let parse = |key: &str, entries: Option<Vec<String>>| match entries {
+            Some(entries) if entries.is_empty() => Err(invalid(format!(r#""{key}" is empty"#))),
+            entries => entries
+                .as_deref()
+                .map(acl::parse_entries)
+                .transpose()
+                .map_err(invalid),
         };
-        Ok(Entry {
-            acl: acl.transpose().map_err(invalid)?,
-            path: self.path,
+        let mut entry = Entry {
+            acl: parse("acl", self.acl)?,
+            subtree_acl: parse("subtree_acl", self.subtree_acl)?,
             data,
-            ephemeral: self.ephemeral,
             next_sequence: self.next_sequence,
-        })
+            ..Entry::default()
+        };
+        let modes = [
+            self.ephemeral.then_some(CreateMode::Ephemeral),
+            self.container.then_some(CreateMode::Container),
+            self.ttl_ms
+                .map(|ms| CreateMode::Ttl(Duration::from_millis(ms))),
+        ];
+        for mode in modes.into_iter().flatten() {
+            entry.set_mode(mode).map_err(invalid)?;
+        }
+        Ok(Entry { path, ..entry })
     }
 }
 
 /// Formats an entry of the subtree at `root` as one line, without a newline.
 pub(super) fn format(entry: &Entry, root: &str) -> String {
+    let format = |acl: &Vec<Acl<'_>>| acl.iter().map(acl::format_entry).collect();
+    let is_root = entry.path.is_empty();
     let mut record = Record {
-        acl: (entry.acl.as_ref()).map(|acl| acl.iter().map(acl::format_entry).collect()),
-        ephemeral: entry.ephemeral,
+        acl: entry.acl.as_ref().map(format),
+        container: entry.mode == Some(CreateMode::Container),
+        ephemeral: entry.is_ephemeral(),
+        format: is_root.then_some(FORMAT),
         next_sequence: entry.next_sequence,
-        path: absolute(root, &entry.path),
+        path: Some(absolute(root, &entry.path)),
+        subtree_acl: entry.subtree_acl.as_ref().map(format),
+        ttl_ms: entry.ttl_ms(),
+        untyped: is_root && entry.mode.is_none(),
         ..Record::default()
     };
     match &entry.data {
@@ -122,7 +159,11 @@ impl<'de> Visitor<'de> for RecordsVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Records, A::Error> {
-        Record::deserialize(MapAccessDeserializer::new(map)).map(|record| Records(vec![record]))
+        match Record::deserialize(MapAccessDeserializer::new(map))? {
+            record if record.path.is_some() != record.end => Ok(Records(vec![record])),
+            Record { end: false, .. } => Err(A::Error::missing_field("path")),
+            _ => Err(A::Error::custom("`end` needs an object of its own")),
+        }
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Records, A::Error> {
@@ -162,6 +203,7 @@ pub(super) struct JsonReader<R: Read> {
     remaining: Arc<AtomicU64>,
     pending: VecDeque<Record>,
     pub(super) root: Option<String>,
+    pub(super) markers: Markers,
 }
 
 impl<R: Read> JsonReader<R> {
@@ -176,13 +218,19 @@ impl<R: Read> JsonReader<R> {
             remaining,
             pending: VecDeque::new(),
             root: None,
+            markers: Markers::default(),
         }
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Entry>, String> {
         let record = loop {
-            if let Some(record) = self.pending.pop_front() {
-                break record;
+            match self.pending.pop_front() {
+                Some(Record { end: true, .. }) => {
+                    self.markers.is_closed = true;
+                    continue;
+                }
+                Some(record) => break record,
+                None => {}
             }
             self.remaining.store(MAX_VALUE_BYTES, Ordering::Relaxed);
             match self.values.next() {
@@ -191,6 +239,14 @@ impl<R: Read> JsonReader<R> {
                 Some(Err(error)) => return Err(describe(&error)),
             }
         };
+        if let Some(format) = record.format {
+            // Of two concatenated exports, the second needs its own closing object.
+            self.markers = Markers {
+                is_untyped: record.untyped,
+                ..Markers::default()
+            };
+            self.markers.announce(format)?;
+        }
         let mut entry = record.into_entry()?;
         let root = self.root.get_or_insert_with(|| entry.path.clone());
         let Some(path) = relative(&entry.path, root) else {

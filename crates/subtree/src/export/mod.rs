@@ -1,23 +1,29 @@
 //! Writes subtrees to files, and reads such files.
 
 mod archive;
+mod directory;
 mod entry;
 mod file;
 mod json;
+mod layout;
 #[cfg(test)]
 mod tests;
 
 use std::io::Write;
+use std::path::Path;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use zooid_client::Client;
 
-use crate::path::{is_within, relative};
+use crate::path::is_within;
+use crate::source::{Item, Source};
 use crate::tracker::{OperationError, Problem, ProgressTracker};
 use crate::walk::Walker;
-use archive::ArchiveWriter;
+use directory::DirectoryWriter;
 pub use entry::Entry;
 pub use file::ExportFile;
+use layout::FileSink;
 
 /// File name extensions that promise a format which is not supported.
 const UNSUPPORTED_EXTENSIONS: [&str; 12] = [
@@ -55,76 +61,128 @@ impl Format {
     }
 }
 
-/// Writes the nodes of `walker`, which starts at `root`, and returns their number. Unreadable nodes
-/// are omitted and reported. Masked ACLs are written and reported.
-///
-/// # Errors
-/// The walk or the output fails, or too many nodes have a problem.
-pub async fn export(
-    walker: Walker,
-    root: &str,
-    format: Format,
-    output: &mut (impl Write + Send),
-    tracker: &mut ProgressTracker,
-) -> Result<u64, OperationError> {
-    if !format.gzip {
-        return write(walker, root, format, output, tracker).await;
-    }
-    let mut encoder = GzEncoder::new(output, Compression::default());
-    let count = write(walker, root, format, &mut encoder, tracker).await?;
-    encoder.finish()?;
-    Ok(count)
+/// Writes a live subtree. Unreadable nodes are omitted and reported, and masked ACLs are written and reported. Only an
+/// export without such problems gets the closing marker.
+pub struct Exporter<'a> {
+    source: Source,
+    root: &'a str,
+    tracker: &'a mut ProgressTracker,
+    /// The number of nodes that were written.
+    pub nodes: u64,
+    /// Whether the server has hidden the type of a node.
+    pub is_untyped: bool,
 }
 
-async fn write(
-    walker: Walker,
-    root: &str,
-    format: Format,
-    output: &mut (impl Write + Send),
-    tracker: &mut ProgressTracker,
-) -> Result<u64, OperationError> {
-    let mut walker = walker.with_data().with_acl().without_child_names();
-    let mut count = 0;
-    if !format.tar {
-        while let Some(entry) = next_entry(&mut walker, root, tracker).await? {
-            writeln!(output, "{}", json::format(&entry, root))?;
-            count += 1;
-        }
-        return Ok(count);
+impl<'a> Exporter<'a> {
+    /// Reads the subtree ACLs of the subtree at `root`.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn new(
+        client: &Client,
+        root: &'a str,
+        tracker: &'a mut ProgressTracker,
+    ) -> Result<Exporter<'a>, OperationError> {
+        let mut source = Source::live(Walker::new(client, root), root);
+        source.read_rules(client).await?;
+        Ok(Exporter {
+            source,
+            root,
+            tracker,
+            nodes: 0,
+            is_untyped: false,
+        })
     }
-    let mut archive = ArchiveWriter::new(output);
-    let mut next = next_entry(&mut walker, root, tracker).await?;
-    while let Some(entry) = next {
-        // A node is stored as a directory if the next node is its child.
-        next = next_entry(&mut walker, root, tracker).await?;
-        let has_children = (next.as_ref()).is_some_and(|next| is_within(&next.path, &entry.path));
-        archive.add(&entry, has_children)?;
-        count += 1;
-    }
-    archive.finish()?;
-    Ok(count)
-}
 
-async fn next_entry(
-    walker: &mut Walker,
-    root: &str,
-    tracker: &mut ProgressTracker,
-) -> Result<Option<Entry>, OperationError> {
-    while let Some(visit) = walker.next().await? {
-        let Some(node) = tracker.visit(visit)? else {
-            continue;
-        };
-        let path = node.path.clone();
-        let children = node.stat.num_children as usize;
-        let mut entry = Entry::from_node(node, relative(&path, root).unwrap_or(&path).to_owned());
-        // Omitting the default keeps a parent's line unchanged when a child is added.
-        entry
-            .next_sequence
-            .take_if(|next| *next as usize <= children);
-        if let Some(user) = entry.masked_user() {
-            tracker.problem(Problem::MaskedAcl { path, user })?;
-        }
-        return Ok(Some(entry));
+    /// Whether no node has had a problem.
+    pub fn is_complete(&self) -> bool {
+        self.tracker.summary.failed == 0
     }
-    Ok(None)
+
+    /// Writes the subtree to a stream.
+    ///
+    /// # Errors
+    /// The walk or the output fails, or too many nodes have a problem.
+    pub async fn write(
+        &mut self,
+        format: Format,
+        output: &mut (impl Write + Send),
+    ) -> Result<(), OperationError> {
+        if !format.gzip {
+            return self.write_uncompressed(format, output).await;
+        }
+        let mut encoder = GzEncoder::new(output, Compression::default());
+        self.write_uncompressed(format, &mut encoder).await?;
+        encoder.finish()?;
+        Ok(())
+    }
+
+    /// Writes the subtree to a directory, which stays as it is unless the export is complete.
+    ///
+    /// # Errors
+    /// As [`Exporter::write`], or the directory has files that are not from an export.
+    pub async fn write_directory(&mut self, path: &Path) -> Result<(), OperationError> {
+        let mut directory = DirectoryWriter::create(path)?;
+        self.write_files(&mut directory).await?;
+        if self.is_complete() {
+            directory.commit()?;
+        }
+        Ok(())
+    }
+
+    async fn write_uncompressed(
+        &mut self,
+        format: Format,
+        output: &mut (impl Write + Send),
+    ) -> Result<(), OperationError> {
+        if format.tar {
+            let mut archive = tar::Builder::new(output);
+            self.write_files(&mut archive).await?;
+            return Ok(archive.finish()?);
+        }
+        while let Some(entry) = self.next_entry().await? {
+            writeln!(output, "{}", json::format(&entry, self.root))?;
+        }
+        if self.is_complete() {
+            writeln!(output, "{}", json::CLOSING_LINE)?;
+        }
+        Ok(())
+    }
+
+    async fn write_files(
+        &mut self,
+        sink: &mut (impl FileSink + Send),
+    ) -> Result<(), OperationError> {
+        let mut next = self.next_entry().await?;
+        while let Some(entry) = next {
+            // A node is stored as a directory if the next node is its child.
+            next = self.next_entry().await?;
+            let has_children =
+                (next.as_ref()).is_some_and(|next| is_within(&next.path, &entry.path));
+            layout::write_node(sink, &entry, has_children)?;
+        }
+        if self.is_complete() {
+            sink.append(layout::END, b"")?;
+        }
+        Ok(())
+    }
+
+    async fn next_entry(&mut self) -> Result<Option<Entry>, OperationError> {
+        while let Some(item) = self.source.next(self.tracker).await? {
+            self.tracker.progress();
+            let Item::Entry(mut entry, children) = item else {
+                continue;
+            };
+            // Omitting the default keeps a parent's line unchanged when a child is added.
+            entry.next_sequence.take_if(|next| *next <= children);
+            if let Some(user) = entry.masked_user() {
+                let path = self.source.display_path(&entry.path);
+                self.tracker.problem(Problem::MaskedAcl { path, user })?;
+            }
+            self.nodes += 1;
+            self.is_untyped |= entry.mode.is_none();
+            return Ok(Some(entry));
+        }
+        Ok(None)
+    }
 }

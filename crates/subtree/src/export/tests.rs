@@ -1,6 +1,7 @@
 use std::io::Cursor;
+use std::time::Duration;
 
-use zooid_client::Acl;
+use zooid_client::{Acl, CreateMode};
 use zooid_proto::Jute as _;
 
 use super::*;
@@ -33,11 +34,21 @@ fn awkward_entries() -> Vec<Entry> {
             next_sequence: Some(19),
             ..entry("", None, None)
         },
+        Entry {
+            mode: Some(CreateMode::Container),
+            data: Some(None),
+            ..entry("/.git", None, None)
+        },
+        Entry {
+            mode: Some(CreateMode::Ttl(Duration::from_millis(7))),
+            subtree_acl: entry("", None, Some("sasl:app:cdrwa")).acl,
+            ..entry("/0", Some(b"expires"), None)
+        },
         entry("/@data", Some(b"at"), None),
         entry("/a", Some(b"\xff\0"), None),
         entry("/a/b c", Some(b""), None),
         Entry {
-            ephemeral: true,
+            mode: Some(CreateMode::Ephemeral),
             ..entry("/a/e", Some(b"x"), None)
         },
         entry("/a/shut", Some(b"x"), Some("x509:CN=a,O=b:rw")),
@@ -69,7 +80,9 @@ fn json_round_trips() {
         .iter()
         .map(|entry| json::format(entry, "/top") + "\n");
     let text: String = lines.collect();
-    assert!(text.starts_with("{\"next_sequence\":19,\"path\":\"/top\",\"text\":null}\n"));
+    assert!(text.starts_with(
+        r#"{"format":2,"next_sequence":19,"path":"/top","text":null,"untyped":true}"#
+    ));
     assert_eq!(read(&text).unwrap(), entries);
     assert_eq!(read(gzip(text.as_bytes())).unwrap(), entries);
 }
@@ -77,13 +90,42 @@ fn json_round_trips() {
 #[test]
 fn archives_round_trip() {
     let (entries, mut bytes) = (awkward_entries(), Vec::new());
-    let mut archive = ArchiveWriter::new(&mut bytes);
+    let mut archive = tar::Builder::new(&mut bytes);
     for entry in &entries {
-        archive.add(entry, entry.path == "/a").unwrap();
+        layout::write_node(&mut archive, entry, entry.path == "/a").unwrap();
     }
-    archive.finish().unwrap();
+    archive.into_inner().unwrap();
     assert_eq!(read(&bytes).unwrap(), entries);
     assert_eq!(read(gzip(&bytes)).unwrap(), entries);
+}
+
+#[test]
+fn format_2_has_types_and_a_closing_line() {
+    let sample = r#"{"acl":["world:anyone:cdrwa"],"format":2,"path":"/a","subtree_acl":["sasl:app:cdrwa"],"text":null}
+{"acl":["world:anyone:cdrwa"],"container":true,"next_sequence":3,"path":"/a/c","text":""}
+{"acl":["world:anyone:cdrwa"],"path":"/a/t","text":"x","ttl_ms":7}
+{"end":true}
+"#;
+    let entries = read(sample).unwrap();
+    let modes = Vec::from_iter(entries.iter().filter_map(|it| it.mode));
+    let ttl = CreateMode::Ttl(Duration::from_millis(7));
+    assert_eq!(modes, [CreateMode::Persistent, CreateMode::Container, ttl]);
+    let lines = entries.iter().map(|it| json::format(it, "/a") + "\n");
+    assert_eq!(String::from_iter(lines) + json::CLOSING_LINE + "\n", sample);
+    let is_complete = |text: String| {
+        ExportFile::read("f", Cursor::new(text))
+            .unwrap()
+            .is_complete()
+    };
+    assert_eq!(
+        is_complete(format!("{sample}{{\"path\":\"/a/added\"}}")),
+        Some(true)
+    );
+    assert_eq!(
+        is_complete(sample.replace(json::CLOSING_LINE, "")),
+        Some(false)
+    );
+    assert_eq!(is_complete(r#"{"path":"/a"}"#.to_owned()), None);
 }
 
 #[test]
@@ -127,6 +169,13 @@ fn an_error_anywhere_rejects_the_file_when_it_is_opened() {
         (r#"{"path":"/a/b""#, "invalid JSON: EOF"),
         (r#"["/a/b"]"#, "expected an object for each node"),
         ("{}", "missing field `path`"),
+        (r#"{"path":"/a/b","end":true}"#, "an object of its own"),
+        (r#"{"path":"/a/b","format":3}"#, "needs a newer release"),
+        (r#"{"path":"/a/b","ttl_ms":0}"#, "a TTL must be"),
+        (
+            r#"{"path":"/a/b","ttl_ms":1,"container":true}"#,
+            "only one of",
+        ),
     ] {
         let error = read(format!("{{\"path\":\"/a\"}}\n{second_line}")).unwrap_err();
         assert!(error.contains(message), "{error}");

@@ -105,7 +105,7 @@ pub(crate) fn run(args: ShellArgs) -> anyhow::Result<ExitCode> {
         Some(Err(failure)) => return Ok(failure.report().into()),
         None => {}
     }
-    let (connection, options) = settings.resolve()?;
+    let (connection, installer, options) = settings.resolve()?;
     // The worker thread keeps the session alive while this thread waits for input.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -115,7 +115,13 @@ pub(crate) fn run(args: ShellArgs) -> anyhow::Result<ExitCode> {
     if mode == InputMode::Terminal {
         print(&format!("Connecting to {}\n", connection.servers))?;
     }
-    let mut shell = match runtime.block_on(Shell::new(connection, options, mode, settings.json)) {
+    let mut shell = match runtime.block_on(Shell::new(
+        connection,
+        installer,
+        options,
+        mode,
+        settings.json,
+    )) {
         Ok(shell) => shell,
         Err(failure) => return Ok(failure.report().into()),
     };

@@ -106,6 +106,7 @@ pub(super) fn problem(problem: &Problem) -> String {
         }
         Problem::CreateRejected(cause) | Problem::Rejected(cause) => error(cause),
         Problem::Conflict { .. } => format!("{problem} (-f overwrites it)"),
+        Problem::TypeConflict(_) => format!("{problem} (-f keeps that type)"),
         _ => problem.to_string(),
     })
 }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
-use zooid_client::{Acl, Stat, WatchedEvent};
+use zooid_client::{Acl, CreateMode, Stat, WatchedEvent};
 use zooid_model::id::HexId;
 use zooid_subtree::acl::format_entry;
 use zooid_subtree::display::Time;
+use zooid_subtree::export::Entry;
 
 #[derive(Serialize)]
 #[serde(untagged)]
@@ -32,6 +33,7 @@ pub(super) enum Reply<'a> {
         imported: u64,
         transactions: u64,
     },
+    Planned { change: &'a str, path: &'a str },
     Difference { new: Option<Box<NodeReply<'a>>>, old: Option<Box<NodeReply<'a>>>, path: &'a str },
     Quota {
         limits: Option<BTreeMap<&'static str, Option<i64>>>,
@@ -77,6 +79,8 @@ pub(super) struct NodeReply<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    container: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     ephemeral: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     path: Option<&'a str>,
@@ -84,6 +88,8 @@ pub(super) struct NodeReply<'a> {
     stat: Option<StatReply>,
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
 }
 
 impl<'a> NodeReply<'a> {
@@ -100,8 +106,13 @@ impl<'a> NodeReply<'a> {
         self
     }
 
-    pub(super) fn ephemeral(self, ephemeral: bool) -> Self {
-        NodeReply { ephemeral, ..self }
+    pub(super) fn type_of(self, entry: &Entry) -> Self {
+        NodeReply {
+            container: entry.mode == Some(CreateMode::Container),
+            ephemeral: entry.is_ephemeral(),
+            ttl_ms: entry.ttl_ms(),
+            ..self
+        }
     }
 
     /// Sets `text` for UTF-8 data, `base64` for other data, and neither for null.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use zooid_client::Options;
 use zooid_model::units::millis;
+use zooid_ops::access::subtree_acls::AdministratorInstaller;
 use zooid_options::{Connection, ConnectionArgs};
 
 use crate::shared::target::{Reach, TargetArgs};
@@ -67,8 +68,11 @@ impl Settings {
     }
 
     /// Applies the environment and the context. Call this before starting threads.
-    pub(super) fn resolve(&self) -> anyhow::Result<(Connection, Options)> {
-        let mut connection = self.target.resolve(Reach::LocalFirst)?;
+    pub(super) fn resolve(&self) -> anyhow::Result<(Connection, AdministratorInstaller, Options)> {
+        let (mut connection, installer) = self
+            .target
+            .target(None)?
+            .resolve_with_installer(Reach::LocalFirst)?;
         connection.session_timeout = self.timeout.or(connection.session_timeout);
         let timeout = connection
             .session_timeout
@@ -79,7 +83,7 @@ impl Settings {
             read_only: self.read_only,
             ..Options::default()
         };
-        Ok((connection, options))
+        Ok((connection, installer, options))
     }
 }
 

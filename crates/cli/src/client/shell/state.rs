@@ -6,12 +6,14 @@ use std::sync::atomic::AtomicBool;
 use tokio::signal::unix::Signal;
 use tokio::task::AbortHandle;
 use zooid_client::{Client, Error, Options, SessionState, Watch, WatchKind, WatchStream};
+use zooid_ops::access::subtree_acls::AdministratorInstaller;
 use zooid_options::Connection;
-use zooid_subtree::{ProgressTracker, Walker};
+use zooid_subtree::ProgressTracker;
 
 use super::failure::{ShellError, ShellResult, fail};
 use super::output::{self, EventPrinter, Output};
 use super::render;
+use crate::shared::target::remote_installer;
 use crate::terminal::output::print_error;
 use crate::terminal::progress::ProgressBar;
 
@@ -34,6 +36,7 @@ pub(super) struct WatchTask {
 
 pub(super) struct Shell {
     pub(super) connection: Connection,
+    pub(super) installer: AdministratorInstaller,
     options: Options,
     pub(super) client: Client,
     pub(super) mode: InputMode,
@@ -60,6 +63,7 @@ pub(super) struct Shell {
 impl Shell {
     pub(super) async fn new(
         connection: Connection,
+        installer: AdministratorInstaller,
         options: Options,
         mode: InputMode,
         json: bool,
@@ -67,6 +71,7 @@ impl Shell {
         Ok(Shell {
             client: connect(&connection, &options).await?,
             connection,
+            installer,
             options,
             mode,
             json,
@@ -91,6 +96,9 @@ impl Shell {
     pub(super) async fn reconnect(&mut self, connection: Connection) -> ShellResult {
         let client = connect(&connection, &self.options).await?;
         std::mem::replace(&mut self.client, client).close().await;
+        if connection.servers != self.connection.servers {
+            self.installer = remote_installer(&connection);
+        }
         (self.connection, self.closed) = (connection, false);
         self.print_session_events();
         Ok(())
@@ -110,12 +118,6 @@ impl Shell {
             self.reconnect(self.connection.clone()).await?;
         }
         Ok(())
-    }
-
-    /// Returns a walker for copying or comparing. It omits `/zookeeper`, unless that is the root.
-    pub(super) fn user_nodes(&self, root: &str) -> Walker {
-        let has_system_nodes = self.chroot().is_none();
-        Walker::new(&self.client, root).skip(move |path| has_system_nodes && path == "/zookeeper")
     }
 
     /// Returns a tracker for an operation on each node of a subtree.

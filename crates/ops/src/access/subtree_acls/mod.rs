@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod file;
 mod identities;
+mod installer;
 pub(crate) mod plan;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use crate::access::policy_views::PolicyViews;
 use crate::administrator::{Administrator, MemberEndpoint};
 pub use check::check;
 pub use file::RuleFile;
+pub use installer::AdministratorInstaller;
 pub use plan::{RuleDiff, RulePlan, RuleRequest};
 
 type Rules = BTreeMap<String, SubtreeAcl>;

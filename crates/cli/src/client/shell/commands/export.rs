@@ -8,9 +8,9 @@ use std::path::Path;
 use similar::TextDiff;
 use zooid_store::AtomicFile;
 use zooid_subtree::diff::{Diff, Difference};
-use zooid_subtree::export::{self, Entry, Format};
+use zooid_subtree::export::{Entry, Exporter, Format};
 use zooid_subtree::path::absolute;
-use zooid_subtree::{OperationError, ProgressTracker, Source, Walker, acl};
+use zooid_subtree::{OperationError, Source, Walker, acl};
 
 use super::{argument_count_error, check_problems, open_export};
 use crate::client::shell::args::Args;
@@ -33,37 +33,72 @@ pub(super) async fn export(shell: &mut Shell, args: Args) -> ShellResult {
         [root, name] => (root, name.as_str()),
         _ => return Err(argument_count_error()),
     };
-    let (walker, format) = (shell.user_nodes(root), Format::from_file_name(name)?);
-    let mut tracker = shell.tracker(root).await;
-    // Reopening /dev/stdout would truncate a file that the output is appended to.
-    if matches!(name, "-" | "/dev/stdout") {
-        export::export(walker, root, format, &mut shell.out, &mut tracker).await?;
+    let path = Path::new(name);
+    let is_directory = name.ends_with('/') || name != "-" && path.is_dir();
+    let format = if is_directory {
+        Format::default()
     } else {
-        match export_to_file(walker, root, format, Path::new(name), &mut tracker).await {
-            Ok(count) => print_notice(&format!("{} exported to {name}", nodes(count))),
-            Err(OperationError::Output(error)) => return fail(format!("{name}: {error}")),
-            Err(error) => return Err(error.into()),
+        Format::from_file_name(name)?
+    };
+    let mut tracker = shell.tracker(root).await;
+    let mut exporter = Exporter::new(&shell.client, root, &mut tracker).await?;
+    // Reopening /dev/stdout would truncate a file that the output is appended to.
+    let is_stdout = matches!(name, "-" | "/dev/stdout");
+    let is_replaced =
+        !is_stdout && (is_directory || fs::symlink_metadata(path).is_err() || path.is_file());
+    let written = match (is_stdout, is_directory, is_replaced) {
+        (true, ..) => exporter.write(format, &mut shell.out).await,
+        (_, true, _) => exporter.write_directory(path).await,
+        (.., true) => replace_file(&mut exporter, format, path).await,
+        _ => write_through(&mut exporter, format, path).await,
+    };
+    match written {
+        Err(OperationError::Output(error)) if !is_stdout => {
+            return fail(format!("{name}: {}", shown(&error.to_string())));
         }
+        written => written?,
     }
-    check_problems(&tracker, "missing or incomplete in the export")
+    if exporter.is_complete() && exporter.is_untyped {
+        print_notice(
+            "the server does not reveal node types, so containers and TTL nodes are exported as persistent nodes",
+        );
+    }
+    if exporter.is_complete() && !is_stdout {
+        print_notice(&format!("{} exported to {name}", nodes(exporter.nodes)));
+    }
+    match is_replaced {
+        true => check_problems(
+            &tracker,
+            &format!(
+                "cannot be exported, so {name} was not written. To get the others, export to standard output"
+            ),
+        ),
+        false => check_problems(&tracker, "missing or incomplete in the export"),
+    }
 }
 
-/// Replaces a regular file atomically. Writes through a pipe, a device or a dangling link.
-async fn export_to_file(
-    walker: Walker,
-    root: &str,
+/// Replaces a regular file atomically, and only with a complete export.
+async fn replace_file(
+    exporter: &mut Exporter<'_>,
     format: Format,
     path: &Path,
-    tracker: &mut ProgressTracker,
-) -> Result<u64, OperationError> {
-    if fs::symlink_metadata(path).is_err() || path.is_file() {
-        let mut file = BufWriter::new(AtomicFile::create(path, FILE_MODE)?);
-        let count = export::export(walker, root, format, &mut file, tracker).await?;
+) -> Result<(), OperationError> {
+    let mut file = BufWriter::new(AtomicFile::create(path, FILE_MODE)?);
+    exporter.write(format, &mut file).await?;
+    if exporter.is_complete() {
         file.into_inner()
             .map_err(IntoInnerError::into_error)?
             .commit()?;
-        return Ok(count);
     }
+    Ok(())
+}
+
+/// Writes through a pipe, a device or a dangling link.
+async fn write_through(
+    exporter: &mut Exporter<'_>,
+    format: Format,
+    path: &Path,
+) -> Result<(), OperationError> {
     let mut options = File::options();
     options
         .write(true)
@@ -71,20 +106,19 @@ async fn export_to_file(
         .truncate(true)
         .mode(FILE_MODE);
     let mut file = BufWriter::new(options.open(path)?);
-    let count = export::export(walker, root, format, &mut file, tracker).await?;
-    file.flush()?;
-    Ok(count)
+    exporter.write(format, &mut file).await?;
+    Ok(file.flush()?)
 }
 
 pub(super) async fn diff(shell: &mut Shell, args: Args) -> ShellResult {
-    let live = |root: &str| Source::live(shell.user_nodes(root), root);
+    let live = |root: &str| Source::live(Walker::new(&shell.client, root), root);
     let (old, new) = match (args.value("file"), &args.plain[..]) {
         (None, [old, new]) => (live(old), live(new)),
         (Some(name), paths @ ([] | [_])) => {
             let file = open_export(shell, name)?;
             let Some(root) = paths.first().map(String::as_str).or(file.root()) else {
                 return fail(format!(
-                    "an archive does not record its path: use diff -file {name} /path"
+                    "an archive or a directory does not record its path: use diff -file {name} /path"
                 ));
             };
             let new = live(root);
@@ -115,7 +149,7 @@ fn print_difference(out: &mut Output, difference: &Difference, brief: bool) -> i
             let reply = NodeReply::default()
                 .acl(&entry.acl())
                 .data(entry.data(), false);
-            Some(Box::new(reply.ephemeral(entry.ephemeral)))
+            Some(Box::new(reply.type_of(entry)))
         });
         return out.json(&Reply::Difference { new, old, path });
     }
@@ -134,8 +168,10 @@ fn print_difference(out: &mut Output, difference: &Difference, brief: bool) -> i
         let [old, new] = [old, new].map(|entry| shown(&acl::format(&entry.acl())));
         changes.push(format!("acl ({old} to {new})"));
     }
-    if old.ephemeral != new.ephemeral {
+    if old.is_ephemeral() != new.is_ephemeral() {
         changes.push("ephemeral".to_owned());
+    } else if !old.has_type_of(new.mode) {
+        changes.push("type".to_owned());
     }
     out.text(&format!(
         "{sign} {} {}\n",

@@ -75,8 +75,8 @@ commands! {
         "Show the ensemble's membership (-c client addresses only)";
     "connect" "host:port" ["" ""] LOCAL session::connect,
         "Start a new session, on the same servers by default";
-    "cp" "[-r] [-f] [-e] from to" ["r f e" "pd"] SESSION transfer::cp,
-        "Copy a node and its ACL (-r recursively, -f overwrite, -e create ephemeral nodes in this session)";
+    "cp" "[-r] [-f] [-e] from to" ["r f e accept-target-access" "pd"] SESSION transfer::cp,
+        "Copy a node with its ACL and type (-r recursively, -f overwrite, -e create ephemeral nodes in this session, --accept-target-access even if no subtree ACL protects the copy)";
     "create" "[-s] [-e] [-c] [-t ttl] path [data] [acl]" ["s e c t: p file: print-path" "d"] SESSION nodes::create,
         "Create a node (-s sequential, -e ephemeral, -c container, -t TTL in ms or with a unit, -p create parents, --file FILE read the data from a file or - for standard input)";
     "delete" "[-v version] path" ["v:" "p"] SESSION nodes::delete,
@@ -90,9 +90,9 @@ commands! {
     "edit" "path" ["" "p"] SESSION edit::edit,
         "Edit the data in $EDITOR; fails if another client changes it meanwhile";
     "export" "path [file]" ["" "p"] SESSION export::export,
-        "Write a subtree as JSON or, depending on the file name, as .json.gz, .tar or .tar.gz";
-    "find" "[-name pattern] [-larger size] [-smaller size] [-newer time] [-older time] [-owner session] [-ephemeral] [-depth levels] [-s] path" ["name: larger: smaller: newer: older: owner: ephemeral depth: s" "p"] SESSION search::find,
-        "List matching nodes (-s with size and time); a time is 2h, 14:03, a date or a zxid";
+        "Write a subtree as JSON or, depending on the file name, as .json.gz, .tar, .tar.gz or a directory (dir/)";
+    "find" "[-name pattern] [-larger size] [-smaller size] [-newer time] [-older time] [-owner session] [-ephemeral] [-depth levels] [-s] [-delete [-rate n]] path" ["name: larger: smaller: newer: older: owner: ephemeral depth: s delete rate:" "p"] SESSION search::find,
+        "List matching nodes (-s with size and time, -delete remove them instead, at 1000 or -rate per second); a time is 2h, 14:03, a date or a zxid";
     "get" "[-s] [-w] [-b] [-x] path" ["s w b x raw" "p"] SESSION nodes::get,
         "Show the data (-s with the stat, -w set a watch, -b as base64, -x as hex, --raw the exact bytes without a newline)";
     "getAcl" "[-s] path" ["s" "p"] SESSION nodes::get_acl,
@@ -107,14 +107,14 @@ commands! {
         "List the commands, or describe one";
     "history" "" ["" ""] LOCAL session::history,
         "Show recent commands";
-    "import" "[-f] [-e] [--delete] file [path]" ["f e delete" "-p"] SESSION transfer::import,
-        "Create the nodes of an export; - is standard input (-f and -e as for cp, --delete remove nodes that are not in the file)";
+    "import" "[-f] [-e] [--delete] [--dry-run] file [path]" ["f e delete dry-run allow-deletes: accept-target-access" "-p"] SESSION transfer::import,
+        "Create the nodes of an export, which can be a directory; - is standard input (-f and -e as for cp, --delete remove nodes that are not in the file, --allow-deletes N even if those are more than half, --dry-run only list the changes, --accept-target-access install no subtree ACLs)";
     "listquota" "path" ["" "p"] SESSION quota::listquota,
         "Show a quota and its usage";
     "ls" "[-s] [-w] [-R] path" ["s w R 1" "p"] SESSION nodes::ls,
         "List children (-1 one per line, -R recursively, -s with the stat, -w set a watch)";
-    "mv" "[-r] from to" ["r" "pd"] SESSION transfer::mv,
-        "Move a node (-r recursively)";
+    "mv" "[-r] from to" ["r accept-target-access" "pd"] SESSION transfer::mv,
+        "Move a node (-r recursively, --accept-target-access even if it loses a subtree ACL)";
     "printwatches" "on|off" ["" ""] LOCAL session::printwatches,
         "Show or hide watch events";
     "pwd" "" ["" ""] LOCAL session::pwd,
@@ -127,8 +127,8 @@ commands! {
         "Repeat a command from the history";
     "removewatches" "path [-c|-d|-a] [-l]" ["c d p r a l" "p"] SESSION session::removewatches,
         "Remove this session's watches (-c child, -d data, -p persistent, -r recursive, -l also while disconnected)";
-    "rm" "[-r] [-f] path..." ["r f" "*"] SESSION remove::rm,
-        "Delete nodes (-r recursively, with confirmation on a terminal; -f no confirmation, ignore missing nodes)";
+    "rm" "[-r] [-f] [--dry-run] path..." ["r f dry-run" "*"] SESSION remove::rm,
+        "Delete nodes (-r recursively, with confirmation on a terminal; -f no confirmation, ignore missing nodes; --dry-run only list them)";
     "set" "path data [-s] [-v version] [-b]" ["s v: b file: create" "p"] SESSION nodes::set,
         "Replace the data (-v expected version, -b data is base64, --create create a missing node and its parents with an open ACL, --file FILE read the data from a file or - for standard input)";
     "setAcl" "[-s] [-v version] [-R] path acl" ["s v: R" "p"] SESSION nodes::set_acl,

@@ -1,6 +1,6 @@
 //! `deleteall` and `rm`.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use zooid_subtree::delete::{DeleteOptions, delete_atomically, delete_node, delete_subtree};
 use zooid_subtree::{MAX_BATCH_OPS, ProgressListener as _, Walker};
@@ -8,7 +8,7 @@ use zooid_subtree::{MAX_BATCH_OPS, ProgressListener as _, Walker};
 use super::{argument_count_error, check_problems, exactly};
 use crate::client::shell::args::Args;
 use crate::client::shell::failure::{ShellError, ShellResult, fail};
-use crate::client::shell::output::print_notice;
+use crate::client::shell::output::{self, print_notice};
 use crate::client::shell::reply::Reply;
 use crate::client::shell::state::Shell;
 use crate::client::shell::{render, screen};
@@ -50,6 +50,9 @@ pub(super) async fn rm(shell: &mut Shell, args: Args) -> ShellResult {
             Some(_) => paths.push(path),
         }
     }
+    if args.has("dry-run") {
+        return list(shell, &paths).await;
+    }
     let interactive = !args.has("f") && io::stdin().is_terminal();
     let mut deleted = 0;
     for path in paths {
@@ -63,6 +66,28 @@ pub(super) async fn rm(shell: &mut Shell, args: Args) -> ShellResult {
         deleted += 1;
     }
     Ok(shell.out.reply(&Reply::DeletedCount { deleted }, "")?)
+}
+
+/// Prints the nodes that `rm` would delete.
+async fn list(shell: &mut Shell, roots: &[&String]) -> ShellResult {
+    let mut count = 0;
+    let mut tracker = output::tracker(ProgressBar::start());
+    for root in roots {
+        let mut walker = Walker::new(&shell.client, root).without_child_names();
+        while let Some(visit) = walker.next().await? {
+            let (change, path) = ("delete", visit.path());
+            let line = format!("{change} {}\n", shell.out.escape(path));
+            shell.out.reply(&Reply::Planned { change, path }, &line)?;
+            count += 1;
+            tracker.visit(visit)?;
+        }
+    }
+    shell.out.flush()?;
+    print_notice(&format!(
+        "dry run: {} would be deleted",
+        render::nodes(count)
+    ));
+    check_problems(&tracker, "could not be read, so the list may be incomplete")
 }
 
 async fn delete(shell: &Shell, root: &str, batch_size: usize, error_prefix: &str) -> ShellResult {

@@ -1,11 +1,14 @@
 //! `tree`, `find` and `grep`.
 
+use std::num::NonZeroU32;
+
 use regex_lite::RegexBuilder;
 use zooid_backup::PointInTime;
 use zooid_model::id::parse_hex;
 use zooid_model::units::parse_size;
 use zooid_proto::path::name;
 use zooid_subtree::Walker;
+use zooid_subtree::delete::delete_matching;
 use zooid_subtree::display::Time;
 use zooid_subtree::filter::{Filter, Threshold};
 use zooid_subtree::outline::{Row, outline};
@@ -13,12 +16,15 @@ use zooid_subtree::outline::{Row, outline};
 use super::{check_problems, exactly};
 use crate::client::shell::args::Args;
 use crate::client::shell::failure::{ShellError, ShellResult, fail};
-use crate::client::shell::output::Output;
+use crate::client::shell::output::{Output, print_notice};
+use crate::client::shell::render;
 use crate::client::shell::reply::{NodeReply, Reply};
 use crate::client::shell::state::Shell;
 use crate::terminal::text;
 
 const DEFAULT_TREE_DEPTH: usize = 3;
+/// The nodes per second that `find -delete` removes.
+const DEFAULT_DELETE_RATE: NonZeroU32 = NonZeroU32::new(1000).unwrap();
 const UNREADABLE: &str = "could not be read, so the result is incomplete";
 
 pub(super) async fn tree(shell: &mut Shell, args: Args) -> ShellResult {
@@ -115,6 +121,20 @@ pub(super) async fn find(shell: &mut Shell, args: Args) -> ShellResult {
     let depth = args.number("depth")?.unwrap_or(usize::MAX);
     let mut walker = Walker::new(&shell.client, root).max_depth(depth);
     let mut tracker = shell.tracker(root).await;
+    let rate = args.number("rate")?;
+    if args.has("delete") {
+        let walker = walker.without_child_names().without_system_nodes();
+        let rate = rate.unwrap_or(DEFAULT_DELETE_RATE);
+        delete_matching(&shell.client, walker, &filter, rate, &mut tracker).await?;
+        let deleted = tracker.summary().deleted;
+        match shell.out.is_json {
+            true => shell.out.json(&Reply::DeletedCount { deleted })?,
+            false => print_notice(&format!("{} deleted", render::nodes(deleted))),
+        }
+        return check_problems(&tracker, "not deleted");
+    } else if rate.is_some() {
+        return Err(ShellError::Usage("option -rate needs -delete".to_owned()));
+    }
     let out = &mut shell.out;
     while let Some(visit) = walker.next().await? {
         let (path, stat) = (visit.path(), visit.stat());

@@ -1,12 +1,14 @@
 //! `cp`, `mv` and `import`.
 
+use std::io::Write as _;
+
 use zooid_client::Stat;
 use zooid_proto::path::name;
 use zooid_subtree::copy::{
-    CopyOptions, CopyReport, MovePhase, copy, delete_extra_nodes, find_extra_nodes, move_subtree,
+    CopyOptions, CopyPlan, CopyReport, Ephemerals, MovePhase, PlannedChange, move_subtree,
 };
 use zooid_subtree::path::is_within;
-use zooid_subtree::{ProgressTracker, Source};
+use zooid_subtree::{ProgressTracker, Source, Walker};
 
 use super::{argument_count_error, check_problems, exactly, open_export};
 use crate::client::shell::args::Args;
@@ -20,29 +22,23 @@ use crate::terminal::text::shown;
 
 pub(super) async fn cp(shell: &mut Shell, args: Args) -> ShellResult {
     let (from, to, stat) = endpoints(shell, &args).await?;
-    let mut walker = shell.user_nodes(from);
+    let mut walker = Walker::new(&shell.client, from);
     if !args.has("r") {
         walker = walker.max_depth(0);
     } else if is_within(&to, from) {
         return fail(format!("cannot copy {from} into itself ({to})"));
     }
-    let mut source = Source::live(walker, from);
     let mut tracker = shell.tracker(from).await;
-    let report = copy(
-        &shell.client,
-        &mut source,
-        &to,
-        options(&args),
-        &mut tracker,
-    )
-    .await?;
+    let source = Source::live(walker, from);
+    let mut plan = CopyPlan::new(&shell.client, source, &to, options(&args)?, &mut tracker).await?;
+    plan.apply(&shell.client, None, &mut tracker).await?;
     if !args.has("r") && stat.num_children > 0 {
         let from = shown(from);
         print_notice(&format!(
             "the children of {from} were not copied: use cp -r"
         ));
     }
-    report_skipped(report);
+    report_skipped(plan.report);
     let summary = tracker.summary();
     let (copied, transactions) = (summary.written, summary.transactions);
     print_summary(
@@ -63,39 +59,53 @@ pub(super) async fn import(shell: &mut Shell, args: Args) -> ShellResult {
         [name, to] => (name, Some(to.as_str())),
         _ => return Err(argument_count_error()),
     };
-    let deletes = args.has("delete");
-    if deletes && (name == "-" || std::fs::metadata(name).is_ok_and(|file| !file.is_file())) {
-        return fail(
-            "--delete needs a regular file: a pipe that ends early would delete the remaining nodes",
-        );
+    let (options, file) = (options(&args)?, open_export(shell, name)?);
+    let deletes = options.deletes;
+    let is_stream =
+        name == "-" || std::fs::metadata(name).is_ok_and(|it| !it.is_file() && !it.is_dir());
+    match file.is_complete() {
+        None if deletes && is_stream => {
+            return fail(
+                "--delete needs a regular file, or an export with a closing line: a pipe that ends early would delete the remaining nodes",
+            );
+        }
+        Some(false) if !deletes => {
+            print_notice("the export is incomplete: it does not have its closing marker")
+        }
+        _ => {}
     }
-    let file = open_export(shell, name)?;
     let Some(to) = to.or(file.root()).map(str::to_owned) else {
         return fail(format!(
-            "an archive does not record its path: use import {name} /path"
+            "an archive or a directory does not record its path: use import {name} /path"
         ));
     };
-    let mut source = Source::file(file);
     let mut tracker = output::tracker(ProgressBar::start());
-    let report = copy(
+    let mut plan = CopyPlan::new(
         &shell.client,
-        &mut source,
+        Source::file(file),
         &to,
-        options(&args),
+        options,
         &mut tracker,
     )
     .await?;
-    report_skipped(report);
-    if report.destination_existed && tracker.summary().failed == 0 {
-        let extra = find_extra_nodes(shell.user_nodes(&to), &to, &source).await?;
-        if deletes {
-            delete_extra_nodes(&shell.client, &extra, &mut tracker).await?;
-        } else if let Some(first) = extra.first() {
-            let (count, first) = (nodes(extra.len() as u64), shown(first));
-            print_notice(&format!(
-                "kept {count} not in the file, such as {first}: import --delete removes such nodes"
-            ));
-        }
+    if options.is_dry_run {
+        report_skipped(plan.report);
+        return print_plan(shell, &plan, deletes);
+    }
+    plan.apply(&shell.client, Some(&shell.installer), &mut tracker)
+        .await?;
+    for rule in &plan.installation.changes {
+        print_notice(&format!(
+            "installed the subtree ACL for {}",
+            shown(&rule.path)
+        ));
+    }
+    report_skipped(plan.report);
+    if let Some(first) = plan.extra.roots.first().filter(|_| !deletes) {
+        let (count, first) = (nodes(plan.extra.count), shown(first));
+        print_notice(&format!(
+            "kept {count} not in the file, such as {first}: import --delete removes such nodes"
+        ));
     }
     let summary = tracker.summary();
     let reply = Reply::Imported {
@@ -114,6 +124,31 @@ pub(super) async fn import(shell: &mut Shell, args: Args) -> ShellResult {
         "not imported"
     };
     check_problems(&tracker, what)
+}
+
+fn print_plan(shell: &mut Shell, plan: &CopyPlan, deletes: bool) -> ShellResult {
+    for (change, path) in &plan.changes {
+        let change = match change {
+            PlannedChange::Protect => "protect",
+            PlannedChange::Create => "create",
+            PlannedChange::Update => "update",
+            PlannedChange::Delete => "delete",
+        };
+        let line = format!("{change} {}\n", shell.out.escape(path));
+        shell.out.reply(&Reply::Planned { change, path }, &line)?;
+    }
+    shell.out.flush()?;
+    let count = plan.extra.count;
+    let deleted = match (deletes, plan.needs_consent()) {
+        (false, _) => String::new(),
+        (true, false) => format!(" and {count} deleted"),
+        (true, true) => format!(" and {count} deleted, which needs --allow-deletes {count}"),
+    };
+    print_notice(&format!(
+        "dry run: {} would be imported{deleted}",
+        nodes(plan.writes)
+    ));
+    Ok(())
 }
 
 pub(super) async fn mv(shell: &mut Shell, args: Args) -> ShellResult {
@@ -136,10 +171,13 @@ pub(super) async fn mv(shell: &mut Shell, args: Args) -> ShellResult {
         });
     }
     let mut tracker = output::tracker(ProgressBar::start());
-    move_subtree(&shell.client, from, &to, &mut tracker, |phase| {
-        guard.phase = phase
-    })
-    .await?;
+    let (paths, accepts) = ((from, &*to), args.has("accept-target-access"));
+    report_skipped(
+        move_subtree(&shell.client, paths, accepts, &mut tracker, |phase| {
+            guard.phase = phase
+        })
+        .await?,
+    );
     let summary = tracker.summary();
     if guard.phase == MovePhase::Done {
         let (moved, transactions) = (summary.written, summary.transactions);
@@ -209,25 +247,46 @@ async fn endpoints<'a>(shell: &Shell, args: &'a Args) -> ShellResult<(&'a str, S
     }
 }
 
-fn options(args: &Args) -> CopyOptions {
-    CopyOptions {
+fn options(args: &Args) -> ShellResult<CopyOptions> {
+    Ok(CopyOptions {
         overwrite: args.has("f"),
-        ephemerals: args.has("e"),
-    }
+        ephemerals: if args.has("e") {
+            Ephemerals::Create
+        } else {
+            Ephemerals::Skip
+        },
+        accepts_target_access: args.has("accept-target-access"),
+        deletes: args.has("delete"),
+        allowed_deletes: args.number("allow-deletes")?.unwrap_or(0),
+        is_dry_run: args.has("dry-run"),
+    })
 }
 
 fn report_skipped(report: CopyReport) {
-    if report.ephemerals_skipped > 0 {
-        let count = nodes(report.ephemerals_skipped);
-        print_notice(&format!(
-            "{count} skipped: -e creates ephemeral nodes in this session"
-        ));
+    for (count, what) in [
+        (
+            report.ephemerals_skipped,
+            "skipped: -e creates ephemeral nodes in this session",
+        ),
+        (
+            report.system_nodes_skipped,
+            "skipped: /zooid and /zookeeper belong to the exported ensemble",
+        ),
+        (
+            report.partially_specified,
+            "kept data or an ACL that the file does not specify",
+        ),
+        (
+            report.types_kept,
+            "kept a type that differs from the original's",
+        ),
+    ] {
+        if count > 0 {
+            print_notice(&format!("{} {what}", nodes(count)));
+        }
     }
-    if report.partially_specified > 0 {
-        let count = nodes(report.partially_specified);
-        print_notice(&format!(
-            "{count} kept data or an ACL that the file does not specify"
-        ));
+    if report.untyped > 0 {
+        print_notice("the source does not reveal node types, so the new nodes are persistent");
     }
 }
 
