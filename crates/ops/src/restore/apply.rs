@@ -1,18 +1,17 @@
 //! Writes a restore plan to a live ensemble, and continues after individual rejections.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use anyhow::bail;
-use zooid_client::{Acl, Client, CreateMode, ErrorCode, acl, perms};
+use zooid_client::{Acl, Client, ErrorCode, acl, perms};
 use zooid_proto::path::parent;
 use zooid_subtree::acl::transitional;
 use zooid_subtree::sequence::MAX_STEPS;
 use zooid_subtree::{
-    BatchWriter, CompletedWrite, MAX_IN_FLIGHT, NodeReadResult, ReadFields, Status, Write,
-    read_nodes,
+    BatchWriter, ChildWrites, CompletedWrite, MAX_IN_FLIGHT, NodeReadResult, Preflight, ReadFields,
+    Status, Write, create_mode, read_nodes,
 };
-use zooid_tree::{EphemeralType, NodeRef, Tree};
+use zooid_tree::{NodeRef, Tree};
 
 use super::plan::{Plan, Step};
 use super::report::{Change, JUMP_PERMISSIONS, Reporter, SkipReason};
@@ -20,10 +19,57 @@ use super::report::{Change, JUMP_PERMISSIONS, Reporter, SkipReason};
 /// The number of failed nodes after which a restore stops.
 const MAX_FAILURES: u64 = 1000;
 
+/// Asks the target whether it accepts the values, types and ACLs of a plan.
+///
+/// # Errors
+/// It would reject a node.
+pub(super) async fn preflight(
+    client: &Client,
+    tree: &Tree,
+    plan: &Plan,
+) -> anyhow::Result<Preflight> {
+    let (mut preflight, mut first_new) = (Preflight::new(client), None);
+    for step in &plan.steps {
+        let is_new = matches!(step.change, Change::Create { .. });
+        if !is_new && !matches!(step.change, Change::Update { data: Some(_), .. }) {
+            continue;
+        }
+        let (path, node) = (&*step.path, node_of(tree, step));
+        let acl = if is_new {
+            acl_of(tree, node)
+        } else {
+            Vec::new()
+        };
+        let mut problem = preflight.check_size(path, node.data_len(), &acl).await?;
+        if is_new && problem.is_none() {
+            // The parent of the first new node exists.
+            let site = *first_new.get_or_insert(path);
+            let below = if is_parent(node) {
+                ChildWrites::Children
+            } else {
+                ChildWrites::None
+            };
+            problem = preflight
+                .check_node((path, site), &acl, create_mode(node.owner_class()), below)
+                .await?;
+        }
+        if let Some(problem) = problem {
+            bail!("{problem}; no node was changed");
+        }
+    }
+    Ok(preflight)
+}
+
+/// Whether a node has had children, so that its restore writes below it.
+fn is_parent(node: NodeRef<'_>) -> bool {
+    node.persisted().cversion > 0
+}
+
 pub(super) async fn apply(
     client: &Client,
     tree: &Tree,
     plan: &Plan,
+    preflight: &Preflight,
     reporter: &mut Reporter<'_>,
 ) -> anyhow::Result<()> {
     let mut applier = Applier {
@@ -42,7 +88,16 @@ pub(super) async fn apply(
             continue;
         }
         match first_write(tree, step) {
-            Some(write) => applier.send(Some((write, step))).await?,
+            Some(mut write) => {
+                if let Write::Create { acl, .. } = &mut write
+                    && is_parent(node_of(tree, step))
+                    && let Some(working) = preflight.working_acl(acl)
+                {
+                    *acl = working;
+                    applier.acl_updates.push(step);
+                }
+                applier.send(Some((write, step))).await?;
+            }
             None => applier.acl_updates.push(step),
         }
     }
@@ -131,6 +186,8 @@ impl<'a> Applier<'a, '_> {
                     self.acl_versions
                         .insert(&step.path, zooid_proto::version::next(step.versions.1));
                 }
+                // It replaces a working ACL, and the creation was reported.
+                (Status::Applied, Write::SetAcl { .. }, Change::Create { .. }) => {}
                 (Status::Applied, ..) => self.reporter.changed(&step.path, &step.change),
                 (Status::Blocked, ..) => self.reporter.summary.blocked += 1,
                 (Status::Rejected(error), _, &Change::RaiseCounter { next: wanted })
@@ -185,16 +242,11 @@ fn first_write(tree: &Tree, step: &Step) -> Option<Write> {
     Some(match step.change {
         Change::Create { .. } => {
             let node = node_of(tree, step);
-            let mode = match node.owner_class() {
-                EphemeralType::Container => CreateMode::Container,
-                EphemeralType::Ttl(ms) => CreateMode::Ttl(Duration::from_millis(ms.unsigned_abs())),
-                _ => CreateMode::Persistent,
-            };
             Write::Create {
                 path,
                 data: data(),
                 acl: acl_of(tree, node),
-                mode,
+                mode: create_mode(node.owner_class()),
             }
         }
         Change::Update { data: None, .. } => return None,
@@ -211,13 +263,13 @@ fn first_write(tree: &Tree, step: &Step) -> Option<Write> {
     })
 }
 
-fn node_of<'t>(tree: &'t Tree, step: &Step) -> NodeRef<'t> {
+pub(super) fn node_of<'t>(tree: &'t Tree, step: &Step) -> NodeRef<'t> {
     tree.get(&step.path)
         .expect("created and updated nodes are in the tree")
 }
 
 /// Built-in nodes have an empty ACL, which means open.
-fn acl_of(tree: &Tree, node: NodeRef<'_>) -> Vec<Acl<'static>> {
+pub(super) fn acl_of(tree: &Tree, node: NodeRef<'_>) -> Vec<Acl<'static>> {
     match tree.acl(node.acl()) {
         [] => acl::open().to_vec(),
         entries => entries.to_vec(),

@@ -6,9 +6,12 @@ use std::time::Duration;
 use anyhow::bail;
 use zooid_client::{Client, Error, NoReplyReason};
 use zooid_proto::zxid::epoch;
+use zooid_subtree::OperationError;
+use zooid_subtree::protection::RuleInstaller;
 
-use super::apply::apply;
+use super::apply::{apply, preflight};
 use super::plan::{has_common_origin, plan};
+use super::protection::plan_rules;
 use super::report::{Event, Reporter, Summary};
 use super::source::Target;
 
@@ -25,6 +28,8 @@ pub struct LiveOptions {
     pub keep_new: bool,
     /// Allows this many deletions even if they are more than half of the nodes in the scope.
     pub allow_deletes: u64,
+    /// Ignores the subtree ACLs of the restore point.
+    pub accepts_target_access: bool,
 }
 
 /// Makes the live tree match `target` with ordinary writes. `connect` opens an authenticated session.
@@ -35,6 +40,7 @@ pub struct LiveOptions {
 pub async fn into_ensemble(
     target: &Target,
     options: LiveOptions,
+    installer: &dyn RuleInstaller,
     connect: impl AsyncFn() -> anyhow::Result<Client>,
     on_event: &mut dyn FnMut(Event<'_>),
 ) -> anyhow::Result<Summary> {
@@ -42,6 +48,7 @@ pub async fn into_ensemble(
     let mut restore = LiveRestore {
         target,
         options,
+        installer,
         // Fixed across reconnects, so that other clients' writes since the start stay protected.
         start_zxid: zooid_subtree::last_zxid(&client).await?,
         is_approved: false,
@@ -79,6 +86,7 @@ pub async fn into_ensemble(
 struct LiveRestore<'a> {
     target: &'a Target,
     options: LiveOptions,
+    installer: &'a dyn RuleInstaller,
     start_zxid: i64,
     /// Set once a plan has passed the checks. Later plans are what remains of that one.
     is_approved: bool,
@@ -91,6 +99,7 @@ impl LiveRestore<'_> {
             dry_run,
             keep_new,
             allow_deletes,
+            accepts_target_access,
         } = self.options;
         let tree = &self.target.tree;
         let plan = plan(
@@ -126,15 +135,28 @@ impl LiveRestore<'_> {
                     plan.live_nodes
                 );
             }
-            self.is_approved = true;
         }
+        let preflight = preflight(client, tree, &plan).await?;
+        if !self.is_approved && !accepts_target_access {
+            let rules = plan_rules(client, self.target, &plan).await?;
+            if !dry_run {
+                rules
+                    .install(Some(self.installer))
+                    .await
+                    .map_err(OperationError::from)?;
+            }
+            for rule in &rules.changes {
+                (self.reporter.on_event)(Event::Protected(&rule.path));
+            }
+        }
+        self.is_approved = true;
         if dry_run {
             for step in &plan.steps {
                 self.reporter.changed(&step.path, &step.change);
             }
             return Ok(());
         }
-        apply(client, tree, &plan, &mut self.reporter).await
+        apply(client, tree, &plan, &preflight, &mut self.reporter).await
     }
 }
 

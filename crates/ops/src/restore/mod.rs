@@ -7,6 +7,7 @@ mod apply;
 pub(crate) mod directory;
 mod live;
 mod plan;
+mod protection;
 mod report;
 mod scan;
 mod selection;

@@ -16,8 +16,6 @@ use super::source::{SYSTEM, Target};
 
 /// The maximum number of nodes checked for a common origin.
 const MAX_ORIGIN_SAMPLES: usize = 20_000;
-/// Fewer deletions than this never need consent.
-const MIN_MASS_DELETE: u64 = 10;
 
 /// One change, with the state of the live node that it assumes. The data stays in the tree.
 pub(super) struct Step {
@@ -54,8 +52,7 @@ impl Plan {
 
     /// Returns whether the plan deletes more than half of the nodes in the scope.
     pub(super) fn is_mass_delete(&self) -> bool {
-        let deletions = self.deletions();
-        deletions >= MIN_MASS_DELETE && deletions * 2 > self.live_nodes
+        zooid_subtree::delete::is_mass_delete(self.deletions(), self.live_nodes)
     }
 
     pub(super) fn overwrites_data(&self) -> bool {

@@ -156,6 +156,8 @@ pub enum Event<'a> {
     Changed(&'a str, &'a Change),
     /// The node at this path is left as it is.
     Skipped(&'a str, &'a SkipReason),
+    /// The subtree ACL for this path was installed, or would be in a dry run.
+    Protected(&'a str),
     /// The connection was lost. The comparison starts again.
     Reconnecting,
 }

@@ -71,9 +71,13 @@ impl Scope {
         nodes.into_iter().chain([self.quotas.as_str()])
     }
 
-    /// Returns the nodes to restore, and some that show whether they come from the same ensemble.
+    pub(super) fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Returns the nodes to restore, their subtree ACLs, and some that show whether they come from the same ensemble.
     fn nodes(&self) -> Selection {
-        let mut nodes = Selection::subtrees([&*self.path, &*self.quotas]);
+        let mut nodes = Selection::subtrees([&*self.path, &*self.quotas, reserved::POLICY]);
         nodes.sample_top_level(TOP_LEVEL_SAMPLE);
         nodes.checking_snapshot()
     }

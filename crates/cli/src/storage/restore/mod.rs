@@ -105,6 +105,9 @@ pub(crate) struct RestoreArgs {
     /// Delete up to N nodes even if that is more than half of those below --path.
     #[arg(long, value_name = "N", requires = "live", conflicts_with = "keep_new")]
     allow_deletes: Option<u64>,
+    /// Do not install the subtree ACLs of the restored nodes, even if anyone can then read them.
+    #[arg(long, requires = "live")]
+    accept_target_access: bool,
     #[command(flatten)]
     memory: MemoryArgs,
     #[command(flatten)]
@@ -160,7 +163,7 @@ fn into_ensemble(args: &RestoreArgs, backup: Option<BackupSource>) -> anyhow::Re
             "a restore into a running ensemble needs exactly one source: --backup or --data-dir"
         ),
     };
-    let connection = ensemble.resolve(Reach::LocalFirst)?;
+    let (connection, installer) = ensemble.resolve_with_installer(Reach::LocalFirst)?;
     let path = args.path.as_deref().unwrap_or("/");
     let scope = Scope::new(path)?;
     if let (Source::DataDir { data_dir, .. }, "/") = (&source, path) {
@@ -176,6 +179,7 @@ fn into_ensemble(args: &RestoreArgs, backup: Option<BackupSource>) -> anyhow::Re
         dry_run: args.dry_run,
         keep_new: args.keep_new,
         allow_deletes: args.allow_deletes.unwrap_or(0),
+        accepts_target_access: args.accept_target_access,
     };
     let attempt = |patience| {
         connection.connect(Options {
@@ -198,6 +202,7 @@ fn into_ensemble(args: &RestoreArgs, backup: Option<BackupSource>) -> anyhow::Re
     let summary = block_on(restore::into_ensemble(
         &target,
         options,
+        &installer,
         connect,
         &mut |event| printer.event(event),
     ))?;

@@ -61,6 +61,9 @@ enum RestoreEventJson<'a> {
     Remove {
         path: &'a str,
     },
+    Protect {
+        path: &'a str,
+    },
     Refused {
         path: &'a str,
         why: String,
@@ -111,6 +114,17 @@ impl Printer {
             Event::Compared(nodes) => self.compared = nodes,
             Event::Changed(path, change) => self.changed(path, change),
             Event::Skipped(path, reason) => self.skipped(path, reason),
+            Event::Protected(path) if self.json => {
+                self.line(&json_line(&RestoreEventJson::Protect { path }))
+            }
+            Event::Protected(path) => {
+                let verb = if self.options.dry_run {
+                    "would install"
+                } else {
+                    "installed"
+                };
+                self.line(&format!("{verb} the subtree ACL for {}", shown(path)));
+            }
             Event::Reconnecting => self.warn("connection lost; comparing again to resume"),
         }
         let (compared, changes) = (self.compared, self.changes);
