@@ -12,6 +12,7 @@ use zooid_link::location::SourceGuard;
 use zooid_link::metrics::{LinkProbe, Metrics};
 use zooid_link::supervisor::Shutdown;
 use zooid_link::{SourceEndpoints, SourceNodeClient};
+use zooid_ops::access::subtree_acls::AdministratorInstaller;
 use zooid_options::link::{ListenArgs, PreviousSourceArgs, ReplicationArgs};
 use zooid_options::{SessionArgs, SourceArgs};
 
@@ -151,7 +152,14 @@ impl FromKafkaArgs {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let name = self.name.as_ref().unwrap_or(&self.topic[0]);
         let target = self.session.resolve(Some(&self.to))?;
-        let supervisor = self.replication.supervisor(name, target)?;
+        let installer = AdministratorInstaller::Remote(
+            target.servers.clone(),
+            target.security.clone(),
+            target.auth.clone(),
+        );
+        let supervisor = self
+            .replication
+            .supervisor(name, target, Arc::new(installer))?;
         let brokers = self.brokers.resolve()?;
         block_on(async |shutdown| {
             let probe = LinkProbe::named(vec![(name.clone(), supervisor.metrics.clone())]);

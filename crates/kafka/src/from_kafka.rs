@@ -1,6 +1,6 @@
 //! Applies topics to a target: first the tree that they hold, then each change in source order.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,18 +8,19 @@ use anyhow::bail;
 use serde::Deserialize as _;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep};
 use zooid_link::coverage::SourceCoverage;
 use zooid_link::map::is_within;
 use zooid_link::metrics::{Lag, Metrics};
+use zooid_link::mirror::{RULE_CHECK_INTERVAL, SourceContents};
 use zooid_link::supervisor::{CHECKPOINT_INTERVAL, Shutdown, Supervisor};
-use zooid_link::{Change, Kind, PathMap, SourceCounters, Target, now_ms};
+use zooid_link::{Change, Kind, PathMap, Rules, SourceCounters, SourceRules, Target, now_ms};
 use zooid_model::id::HexId;
 use zooid_model::link::Problems;
 
 use crate::client::Kafka;
 use crate::merge::{Cursor, Discontinuity, Partition, PartitionMerger, is_in, next_index};
-use crate::message::{Checkpoint, Message};
+use crate::message::{ChangeMessage, Checkpoint, Message, unknown_rules};
 use crate::reader::{Fetched, Polled, Reader};
 use crate::topic::{self, OffsetRange, PartitionTail};
 use crate::topic_tree::TopicTree;
@@ -80,6 +81,48 @@ struct TopicState {
     ranges: Vec<OffsetRange>,
     /// The lowest of the partitions' last checkpoints.
     checkpoint: Checkpoint,
+}
+
+/// The subtree ACLs in the newest checkpoint of each topic, with its zxid.
+struct TopicRules(HashMap<String, (i64, Rules)>);
+
+impl TopicRules {
+    fn of(states: &[TopicState]) -> TopicRules {
+        let entry = |it: &TopicState| {
+            (
+                it.topic.clone(),
+                (it.checkpoint.zxid, it.checkpoint.rules.clone()),
+            )
+        };
+        TopicRules(states.iter().map(entry).collect())
+    }
+
+    /// Returns whether the rules have changed. The checkpoints of a partition that lags are older.
+    fn update(&mut self, topic: &str, mark: &Checkpoint) -> bool {
+        let Some((zxid, rules)) = self.0.get_mut(topic).filter(|it| it.0 <= mark.zxid) else {
+            return false;
+        };
+        *zxid = mark.zxid;
+        let is_new = *rules != mark.rules;
+        if is_new {
+            rules.clone_from(&mark.rules);
+        }
+        is_new
+    }
+
+    /// The last zxid that all topics have reached.
+    fn zxid(&self) -> i64 {
+        self.0.values().map(|it| it.0).min().unwrap_or(0)
+    }
+
+    fn merged(&self) -> SourceRules {
+        if self.0.values().any(|it| it.1 == unknown_rules()) {
+            return Err("see the log of `zooid link to-kafka`".to_owned());
+        }
+        Ok(Rules(
+            self.0.values().flat_map(|it| it.1.0.clone()).collect(),
+        ))
+    }
 }
 
 impl KafkaImporter<'_> {
@@ -156,20 +199,57 @@ impl KafkaImporter<'_> {
                 states = self.topic_states() => states?,
                 () = stop.requested() => return Ok(()),
             };
+            let mut rules = TopicRules::of(&states);
+            target.protect(&rules.merged(), false).await?;
             let merge = match cursor.take().and_then(|cursor| resume(&cursor, &states)) {
                 Some(merge) => {
+                    if target.keeps_conflicts() {
+                        tokio::select! {
+                            found = self.find_conflicts(&states, merge.last_zxid(), target) => found?,
+                            () = stop.requested() => return Ok(()),
+                        }
+                    }
                     tracing::info!(zxid = %HexId(merge.last_zxid()), "resuming from the checkpoint");
                     merge
                 }
                 None => self.full_sync(&states, target).await?,
             };
-            let discontinuity = self.follow(merge, &states, target, stop).await?;
+            let discontinuity = self
+                .follow(merge, &states, &mut rules, target, stop)
+                .await?;
             target.flush().await?;
             match discontinuity {
                 Some(reason) => tracing::info!(%reason, "starting a full sync"),
                 None => return Ok(()),
             }
         }
+    }
+
+    /// Compares the target with the topics, to find the nodes that other clients have changed there.
+    async fn find_conflicts(
+        &self,
+        states: &[TopicState],
+        applied: i64,
+        target: &mut Target,
+    ) -> anyhow::Result<()> {
+        tracing::info!("comparing the topics with the target, to find earlier conflicts");
+        let mut contents = SourceContents::default();
+        for (index, state) in states.iter().enumerate() {
+            let others = prefixes(&states[..index]);
+            let add = |_, _, message| {
+                if let Message::Change(message) = message
+                    && !is_in(&message, &others)
+                {
+                    // The data of an ACL change was read later, and can be that of a change which the topic does not have yet.
+                    let is_replicated =
+                        message.position.zxid <= applied && message.change.kind != Kind::Acl;
+                    target.add_content(&mut contents, message.change.hashed(), is_replicated);
+                }
+                Ok(())
+            };
+            topic::read(&self.kafka, &state.topic, &state.ranges, add).await?;
+        }
+        target.find_conflicts(contents).await
     }
 
     /// Makes the target equal to the tree in the topics.
@@ -188,6 +268,7 @@ impl KafkaImporter<'_> {
         let mut staged = target.begin_full_sync().await?;
         for (index, state) in states.iter().enumerate() {
             let others = prefixes(&states[..index]);
+            let mut unnumbered = HashSet::new();
             let mut indices: HashMap<i32, Option<u64>> = HashMap::new();
             topic::read(
                 &self.kafka,
@@ -200,7 +281,12 @@ impl KafkaImporter<'_> {
                         && !is_in(&message, &others)
                     {
                         // Tombstones still show the numbers of deleted sequential nodes.
-                        staged.counters.record_name(&message.change.path);
+                        let path = &message.change.path;
+                        if message.is_unnumbered {
+                            unnumbered.insert(path.clone());
+                        } else if !unnumbered.contains(path) {
+                            staged.counters.record_name(path);
+                        }
                         tree.take(partition, offset, message);
                     }
                     Ok(())
@@ -265,6 +351,7 @@ impl KafkaImporter<'_> {
         &self,
         mut merge: PartitionMerger,
         states: &[TopicState],
+        rules: &mut TopicRules,
         target: &mut Target,
         stop: &Shutdown,
     ) -> anyhow::Result<Option<Discontinuity>> {
@@ -286,7 +373,10 @@ impl KafkaImporter<'_> {
             .iter()
             .map(|state| (state.topic.as_str().into(), state.checkpoint.unreadable));
         let mut unreadable: HashMap<Arc<str>, u64> = unreadable.collect();
-        let mut counters = SourceCounters::default();
+        let (mut counters, mut unnumbered) = (SourceCounters::default(), HashSet::new());
+        let mut rule_checks =
+            interval_at(Instant::now() + RULE_CHECK_INTERVAL, RULE_CHECK_INTERVAL);
+        rule_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut ticks = interval(CHECKPOINT_INTERVAL);
         let started = now_ms();
         let mut last_checkpoint = started;
@@ -307,28 +397,42 @@ impl KafkaImporter<'_> {
                     target.set_problems(Problems { unreadable, ..coverage.problems() });
                     target.apply(Vec::new(), &[], merge.cursor()).await?;
                 }
+                // An installation can have failed, and a removal waits until the link has caught up.
+                _ = rule_checks.tick() => {
+                    let is_current = merge.last_zxid() >= rules.zxid();
+                    target.protect(&rules.merged(), is_current).await?;
+                }
                 Some(result) = readers.join_next() => result??,
                 Some((topic, messages)) = fetches.recv() => {
-                    let mut complete_at = None;
+                    let (mut complete_at, mut has_new_rules) = (None, false);
                     for Fetched { partition, offset, message } in messages {
                         if let Some(Message::Checkpoint(mark)) = &message {
                             (complete_at, last_checkpoint) = (Some(mark.time), now_ms());
                             target.set_source_head(&HexId(mark.zxid).to_string());
                             target.set_source_contact(mark.time);
                             unreadable.insert(topic.clone(), mark.unreadable);
+                            has_new_rules |= rules.update(&topic, mark);
+                        } else if let Some(Message::Change(ChangeMessage { is_unnumbered: true, change, .. })) = &message
+                            && change.kind == Kind::Create
+                        {
+                            unnumbered.insert((change.zxid, change.path.clone()));
                         }
                         if let Err(discontinuity) = merge.push(&topic, partition, offset, message) {
                             return Ok(Some(discontinuity));
                         }
                     }
+                    if has_new_rules {
+                        target.protect(&rules.merged(), false).await?;
+                    }
                     while let Some(batch) = merge.take(MAX_BATCH_CHANGES) {
                         batch.changes.iter().for_each(|change| coverage.observe_change(change));
                         // Changes that came from the target are not sent back.
                         if !batch.origins.iter().any(|origin| origin == target.id()) {
-                            record_counters(&mut counters, &batch.changes);
+                            record_counters(&mut counters, &batch.changes, &unnumbered);
                             target.apply(batch.changes, &batch.origins, merge.cursor()).await?;
                         }
                     }
+                    unnumbered.retain(|(zxid, _)| *zxid > merge.last_zxid());
                     if let Some(time) = complete_at.filter(|time| *time != 0) {
                         self.metrics.lock().lag = Lag::CompleteAt(time);
                     }
@@ -343,10 +447,18 @@ impl KafkaImporter<'_> {
     }
 }
 
-/// Messages carry no counters, so these are inferred from the names of sequential nodes.
-fn record_counters(counters: &mut SourceCounters, changes: &[Change]) {
+/// Messages carry no counters, so these are inferred from the names of sequential nodes. `unnumbered` has the
+/// creates whose names only look like that.
+fn record_counters(
+    counters: &mut SourceCounters,
+    changes: &[Change],
+    unnumbered: &HashSet<(i64, String)>,
+) {
     for change in changes {
         match change.kind {
+            Kind::Create
+                if !unnumbered.is_empty()
+                    && unnumbered.contains(&(change.zxid, change.path.clone())) => {}
             Kind::Create => counters.record_name(&change.path),
             Kind::Delete => counters.forget(&change.path),
             _ => {}

@@ -2,7 +2,7 @@
 //!
 //! - [`args`]: the commands; [`brokers`] and [`settings`]: the options for connecting to Kafka
 //! - [`client`], [`reader`] and [`failure`]: requests, fetches and errors of librdkafka
-//! - [`to_kafka`]: source to topic, with [`sender`] and [`node_cache`]
+//! - [`to_kafka`]: source to topic, with [`sender`], [`node_cache`] and [`parent_counters`]
 //! - [`from_kafka`]: topics to target, with [`merge`] and [`topic_tree`]
 //! - [`message`]: the message format; [`topic`]: topic metadata and reads
 
@@ -14,6 +14,7 @@ mod from_kafka;
 mod merge;
 mod message;
 mod node_cache;
+mod parent_counters;
 mod reader;
 mod sender;
 mod settings;

@@ -297,6 +297,7 @@ mod tests {
         };
         let position = Position { zxid, index };
         Message::Change(ChangeMessage {
+            is_unnumbered: false,
             position,
             is_state: false,
             origins: Vec::new(),

@@ -8,7 +8,7 @@ use rdkafka::message::{BorrowedMessage, Headers as _, Message as _};
 use serde::{Deserialize, Serialize};
 use zooid_client::{Acl, perms};
 use zooid_link::location::SourceLocation;
-use zooid_link::{Change, Kind, NodeLifetime};
+use zooid_link::{Change, Kind, NodeLifetime, Rules};
 use zooid_model::id::{HexId, parse_id};
 
 /// The format version. A reader rejects any other.
@@ -20,6 +20,9 @@ const CHECKPOINT_KEY: &[u8] = b"@mark";
 const BATCH_FRAMING_BYTES: usize = 100;
 /// The lengths of a header's name and value.
 const HEADER_FRAMING_BYTES: usize = 6;
+
+/// The header of a node whose name ends in ten digits that its parent's counter has not reached.
+pub(crate) const UNNUMBERED: (&str, &str) = ("sequential", "false");
 
 /// The most common ACL, which is recognised without parsing.
 const OPEN: &str = r#"[{"id":"anyone","permissions":"cdrwa","scheme":"world"}]"#;
@@ -70,6 +73,18 @@ pub(crate) struct Checkpoint {
     /// changes that the source has lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) abandoned: Option<HexId>,
+    /// The subtree ACLs of the topic's subtrees, as of `place` or later.
+    #[serde(
+        default,
+        rename = "subtreeAcls",
+        skip_serializing_if = "Rules::is_empty"
+    )]
+    pub(crate) rules: Rules,
+}
+
+/// The rules of a checkpoint whose producer may not list them. No topic holds that path.
+pub(crate) fn unknown_rules() -> Rules {
+    Rules([(zooid_proto::reserved::POLICY.to_owned(), None)].into())
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -101,6 +116,8 @@ pub(crate) struct ChangeMessage {
     pub(crate) is_state: bool,
     /// The source, followed by the ensembles that the change passed through before.
     pub(crate) origins: Vec<String>,
+    /// Set if the digits at the end of the node's name are known not to be a sequence number.
+    pub(crate) is_unnumbered: bool,
     pub(crate) change: Change,
 }
 
@@ -289,6 +306,7 @@ fn read_parts(
         },
         is_state,
         origins: origins.map(str::to_owned).collect(),
+        is_unnumbered: header(UNNUMBERED.0) == Some(UNNUMBERED.1),
         change,
     })))
 }

@@ -15,18 +15,20 @@ use zooid_link::coverage::{ScanCompletenessCheck, SourceCoverage};
 use zooid_link::location::{SourceGuard, SourceMatch};
 use zooid_link::map::{is_reserved, is_within};
 use zooid_link::metrics::{Lag, Metrics};
+use zooid_link::mirror::RULE_CHECK_INTERVAL;
 use zooid_link::stream::without_api_advice;
 use zooid_link::supervisor::Shutdown;
 use zooid_link::{
-    Change, Event, Kind, SourceEndpoints, SourceNodeClient, Stream, StreamEndReason, StreamOptions,
-    StreamUpdate, now_ms,
+    Change, Event, Kind, Rules, SourceEndpoints, SourceNodeClient, SourceRules, Stream,
+    StreamEndReason, StreamOptions, StreamUpdate, now_ms,
 };
 use zooid_model::id::{HexId, parse_id};
-use zooid_proto::reserved::LINKS;
+use zooid_proto::reserved::{LINKS, POLICY, is_policy};
 
 use crate::client::{Kafka, TopicSettings};
-use crate::message::{self, Checkpoint, Message, Position, Record};
+use crate::message::{self, Checkpoint, Message, Position, Record, UNNUMBERED};
 use crate::node_cache::NodeCache;
+use crate::parent_counters::ParentCounters;
 use crate::sender::{SendError, Sender};
 use crate::topic::{self, OffsetRange, PartitionTail, TopicProperties};
 
@@ -202,9 +204,13 @@ impl KafkaExporter {
         }
         let marks = tails.iter().filter_map(|end| end.checkpoint.as_ref());
         let reached = marks.clone().map(|mark| mark.zxid).max().unwrap_or(0);
+        let newest = marks.clone().max_by_key(|mark| mark.zxid);
         let abandoned = marks.filter_map(|mark| mark.abandoned).max();
         let mut export = ExportAttempt {
             abandoned,
+            rules: newest.map(|mark| mark.rules.clone()).unwrap_or_default(),
+            rules_due: Instant::now(),
+            counters: ParentCounters::default(),
             link: self,
             sender,
             cache: NodeCache::default(),
@@ -255,7 +261,7 @@ impl KafkaExporter {
         };
         let mut prefixes = self.prefixes.clone();
         if !prefixes.iter().any(|prefix| is_within(LINKS, prefix)) {
-            prefixes.push(LINKS.to_owned());
+            prefixes.extend([LINKS, POLICY].map(str::to_owned));
         }
         let wants = StreamOptions {
             from,
@@ -334,6 +340,7 @@ impl KafkaExporter {
                 unreadable: before.map_or(0, |mark| mark.unreadable),
                 source: Some(self.guard.location().clone()),
                 abandoned: before.and_then(|mark| mark.abandoned),
+                rules: before.map(|mark| mark.rules.clone()).unwrap_or_default(),
             };
             match sender.first(mark.record()?, range.partition).await {
                 Ok(offset) => late.push(OffsetRange {
@@ -429,6 +436,10 @@ struct ExportAttempt<'a> {
     tree: Option<i64>,
     /// See [`Checkpoint::abandoned`].
     abandoned: Option<HexId>,
+    /// See [`Checkpoint::rules`], and when they are read again.
+    rules: Rules,
+    rules_due: Instant,
+    counters: ParentCounters,
     /// The paths in the topic that the scan has not yet found.
     stale: HashSet<String>,
     /// The sessions of links that write to the source, with their origins.
@@ -549,6 +560,12 @@ impl ExportAttempt<'_> {
         let time = changes
             .last()
             .map_or(self.last_contact_ms, |(_, change)| change.time);
+        if self.rules_due <= Instant::now() {
+            let Some(rules) = self.link.nodes.rules_at(member).await else {
+                return Ok(Err(SendError::Unreachable(POLICY.to_owned())));
+            };
+            self.set_rules(rules);
+        }
         let sent = self.send(changes, member).await?;
         if let Some(place) = place.filter(|place| *place >= self.until) {
             self.sender.record_cursor(place, time);
@@ -556,13 +573,41 @@ impl ExportAttempt<'_> {
         Ok(sent)
     }
 
+    /// The next checkpoint has them, so a consumer gets them before the changes that follow.
+    fn set_rules(&mut self, source: SourceRules) {
+        self.rules_due = Instant::now() + RULE_CHECK_INTERVAL;
+        match source {
+            Ok(all) => {
+                let prefixes = self.link.prefixes.iter();
+                self.rules = Rules(
+                    prefixes
+                        .flat_map(|prefix| all.mapped(prefix, prefix).0)
+                        .collect(),
+                );
+            }
+            Err(reason) => {
+                let unknown = message::unknown_rules();
+                if std::mem::replace(&mut self.rules, unknown) != self.rules {
+                    tracing::warn!(
+                        reason,
+                        "the topic does not carry the source's subtree ACLs; log in as an administrator"
+                    );
+                }
+            }
+        }
+    }
+
     /// Returns `None` for a node that the link may not read.
     fn decode(&mut self, text: &str) -> anyhow::Result<Option<Change>> {
         let decoded = DecodedChange::parse(text)?;
         self.coverage.observe(&decoded);
+        if is_policy(decoded.path()) {
+            self.rules_due = Instant::now();
+        }
         let DecodedChange::Visible(change, metadata) = decoded else {
             return Ok(None);
         };
+        self.counters.observe(&change, &metadata);
         if change.kind == Kind::State {
             self.audit.observe(&change.path, &metadata);
         }
@@ -625,7 +670,12 @@ impl ExportAttempt<'_> {
             }
             let origins = (self.link.ensemble.clone(), before);
             let index = if is_state { 0 } else { position.index };
-            let record = message::record(change, index, attributes, &origins);
+            let is_unnumbered = self.counters.is_unnumbered(&change.path);
+            let mut record = message::record(change, index, attributes, &origins);
+            (record.headers).extend(
+                is_unnumbered
+                    .then_some((UNNUMBERED.0, Bytes::from_static(UNNUMBERED.1.as_bytes()))),
+            );
             if let Err(error) = self
                 .put(record, at, if is_state { 0 } else { position.zxid })
                 .await?
@@ -773,6 +823,7 @@ impl ExportAttempt<'_> {
                 unreadable: self.coverage.unreadable().len() as u64,
                 source: Some(self.link.guard.location().clone()),
                 abandoned: self.abandoned,
+                rules: self.rules.clone(),
             };
             let record = mark.record()?;
             if let Err(error) = self.sender.send(record, at, 0).await {

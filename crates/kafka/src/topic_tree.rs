@@ -119,6 +119,7 @@ mod tests {
             index: 1,
         };
         ChangeMessage {
+            is_unnumbered: false,
             position,
             is_state,
             origins: Vec::new(),

@@ -145,6 +145,13 @@ struct AclEntryJson<'a> {
 }
 
 impl Change {
+    /// Replaces the data with its SHA-256, as a stream of hashes has it.
+    #[must_use]
+    pub fn hashed(self) -> Change {
+        let data = Some(crate::fingerprints::data_hash(self.data.as_deref()).to_vec());
+        Change { data, ..self }
+    }
+
     /// Decodes the data of an event.
     ///
     /// # Errors
@@ -175,6 +182,15 @@ impl Change {
 }
 
 impl DecodedChange {
+    /// Returns the path of the node.
+    pub fn path(&self) -> &str {
+        match self {
+            DecodedChange::Visible(Change { path, .. }, _)
+            | DecodedChange::Hidden(path)
+            | DecodedChange::Revoked(path) => path,
+        }
+    }
+
     /// Decodes the data of an event.
     ///
     /// # Errors

@@ -60,20 +60,24 @@ impl DifferenceKind {
     }
 }
 
-/// Compares a target node with its expected content. Null data equals empty data, the order of an
-/// ACL does not matter, and a link never changes the ACL of `/`.
+/// Compares a target node with its expected content. Null data equals empty data only at the `roots`, which operators
+/// create beforehand. The order of an ACL does not matter, and a link never changes the ACL of `/`.
 pub(crate) fn content_differences(
     data: Option<&[u8]>,
     acl: &[Acl<'static>],
     found: &Node,
-) -> impl Iterator<Item = Difference> {
-    let is_same_data = data.unwrap_or_default() == found.data.as_deref().unwrap_or_default();
+    roots: &[String],
+) -> Vec<Difference> {
+    let is_same_data = data == found.data.as_deref()
+        || data.is_none_or(<[u8]>::is_empty)
+            && found.stat.data_length == 0
+            && roots.contains(&found.path);
     let is_same_acl = acl == found.acl
         || acl.len() == found.acl.len() && acl.iter().all(|entry| found.acl.contains(entry));
     let data = (!is_same_data).then_some(DifferenceKind::Data(found.stat.version));
     let acl = (!is_same_acl && found.path != "/").then_some(DifferenceKind::Acl);
     let kinds = data.into_iter().chain(acl);
-    kinds.map(|what| Difference::at(found, what))
+    kinds.map(|what| Difference::at(found, what)).collect()
 }
 
 /// Visits the target nodes at and below `roots`, parents first. An unreadable node is an error.

@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde_json::Value;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
-use zooid_model::link::cursor_text;
+use zooid_model::link::{cursor_covers, cursor_text, cursor_zxid};
 use zooid_proto::reserved::LINKS;
 
 use crate::change::Change;
 use crate::clock::{now_ms, unix_ms};
 use crate::location::{SourceGuard, SourceMatch};
 use crate::metrics::{Lag, Metrics};
-use crate::mirror::{SourceTree, Target};
+use crate::mirror::{RULE_CHECK_INTERVAL, SourceContents, SourceTree, Target};
 use crate::nodes::SourceNodeClient;
 use crate::session::renew_target_session;
 use crate::source::{ChangeBatch, Source, SourceItem};
@@ -93,6 +93,12 @@ impl DirectLink<'_> {
         }
         // The names of unreadable nodes are not stored, and this start may have other credentials.
         cursor.take_if(|_| target.problems().unreadable > 0);
+        if let Some(cursor) = cursor.as_ref().filter(|_| target.keeps_conflicts()) {
+            tokio::select! {
+                found = self.find_conflicts(target, cursor) => found?,
+                () = stop.requested() => return Ok(()),
+            }
+        }
         let mut may_lag = true;
         loop {
             match self
@@ -103,6 +109,58 @@ impl DirectLink<'_> {
                 None => return Ok(()),
             }
         }
+    }
+
+    /// Compares both trees, to find the nodes that other clients have changed in the target.
+    async fn find_conflicts(&self, target: &mut Target, cursor: &Value) -> anyhow::Result<()> {
+        tracing::info!("comparing both trees, to find earlier conflicts");
+        let source = Source::hashed(self.members, target.map(), None, Duration::MAX)?;
+        let (mut source, mut contents) = (
+            source.expect_ensemble(self.source_id),
+            SourceContents::default(),
+        );
+        let start = loop {
+            match source.next_item().await.context("cannot read the source")? {
+                SourceItem::ScanNodes(nodes) => {
+                    self.metrics.lock().last_contact_ms = now_ms();
+                    for node in nodes {
+                        let is_replicated = cursor_covers(cursor, node.zxid);
+                        target.add_content(&mut contents, node, is_replicated);
+                    }
+                }
+                SourceItem::ScanRestart => contents = SourceContents::default(),
+                SourceItem::ScanEnd { cursor, .. } => break cursor_zxid(&cursor),
+                SourceItem::Unreachable(reason) => {
+                    tracing::warn!(reason, "source member unavailable, trying the others")
+                }
+                SourceItem::Batches(_) => unreachable!("a scan precedes the changes"),
+            }
+        };
+        drop(source);
+        // The older values of a lagging member or a restored source would pass for conflicts.
+        if target.may_be_newer_than(start)
+            || self.members.has_abandoned(target.applied_zxid()).await?
+        {
+            contents.forget_data();
+        }
+        target.find_conflicts(contents).await
+    }
+
+    /// Installs the source's subtree ACLs, if they may have changed. Returns `false` after a shutdown.
+    async fn protect(
+        &self,
+        target: &mut Target,
+        source: &mut Source,
+        stop: &Shutdown,
+    ) -> anyhow::Result<bool> {
+        if source.take_policy_change() {
+            let rules = tokio::select! {
+                rules = self.nodes.await_rules(source.member(), self.members.servers.len()) => rules,
+                () = stop.requested() => return Ok(false),
+            };
+            target.protect(&rules, false).await?;
+        }
+        Ok(true)
     }
 
     /// Replicates from `cursor`, or from a full sync without one. Returns the reason why a full sync
@@ -133,6 +191,7 @@ impl DirectLink<'_> {
         let mut checkpoint_due = Instant::now();
         // A cursor that has advanced without changes. It waits for the next periodic checkpoint.
         let mut idle_cursor = None;
+        let mut rules_due = Instant::now() + RULE_CHECK_INTERVAL;
         let mut lag = LagTracker::default();
         loop {
             tokio::select! {
@@ -151,11 +210,17 @@ impl DirectLink<'_> {
                         if !source.audit_scan(&self.nodes).await? {
                             return Ok(Some("the source member failed after its scan".to_owned()));
                         }
+                        if !self.protect(target, &mut source, stop).await? {
+                            return Ok(None);
+                        }
                         let tree = std::mem::take(&mut tree);
                         self.full_sync(target, &mut source, tree, cursor, until).await?;
                         (is_scanning, *may_lag) = (false, true);
                     }
                     Ok(SourceItem::Batches(batches)) => {
+                        if !self.protect(target, &mut source, stop).await? {
+                            return target.flush().await.map(|()| None);
+                        }
                         apply(target, &source, batches, &mut idle_cursor, &mut lag).await?;
                         if source.coverage().needs_full_sync() {
                             return Ok(Some("an unreadable node has become readable or was deleted".to_owned()));
@@ -183,6 +248,13 @@ impl DirectLink<'_> {
                         checkpoint_due = now + CHECKPOINT_INTERVAL;
                         let cursor = idle_cursor.take().unwrap_or_else(|| target.last_cursor().clone());
                         target.apply(Vec::new(), &[], cursor).await?;
+                    }
+                    // The stream does not show the policy to every user, and an installation can have failed.
+                    if now >= rules_due && !is_scanning && source.last_contact().elapsed() < RULE_CHECK_INTERVAL {
+                        rules_due = now + RULE_CHECK_INTERVAL;
+                        if let Some(rules) = self.nodes.rules_at(source.member()).await {
+                            target.protect(&rules, target.state().lag().transactions == 0).await?;
+                        }
                     }
                     let mut values = self.metrics.lock();
                     values.set_state(target.state(), target.problems());

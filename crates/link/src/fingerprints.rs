@@ -21,6 +21,21 @@ use crate::progress::{Progress, REPORT_INTERVAL};
 /// A SHA-256.
 pub type Hash = [u8; 32];
 
+/// Stands for null data, which differs from empty data.
+pub(crate) const NULL_HASH: Hash = [0; _];
+
+pub(crate) fn data_hash(data: Option<&[u8]>) -> Hash {
+    data.map_or(NULL_HASH, |data| Sha256::digest(data).into())
+}
+
+/// Null data equals empty data at a root, as in a full sync.
+fn comparable(options: &TargetOptions, path: &str, hash: Hash) -> Hash {
+    match hash == NULL_HASH && options.map.pairs().iter().any(|(_, root)| root == path) {
+        true => data_hash(Some(b"")),
+        false => hash,
+    }
+}
+
 /// The digests of one subtree. `None` means that the subtree does not exist on that side.
 #[derive(Debug)]
 pub struct Digests {
@@ -99,8 +114,10 @@ impl Fingerprints {
         let Some(path) = self.options.map.to(&change.path) else {
             return Ok(());
         };
+        let null = comparable(&self.options, &path, NULL_HASH);
         let hash = |data: Option<Vec<u8>>| {
             let hash = data.and_then(|data| Hash::try_from(data).ok());
+            let hash = hash.map(|hash| if hash == NULL_HASH { null } else { hash });
             hash.with_context(|| format!("the source sent no hash for {path}"))
         };
         let mut current = self.sides(&path).source;
@@ -233,7 +250,7 @@ impl Fingerprints {
 
     fn set_target(&mut self, path: &str, found: Option<&Node>, differences: &mut Vec<Difference>) {
         let target = found.map(|node| Fingerprint {
-            data: Sha256::digest(node.data.as_deref().unwrap_or_default()).into(),
+            data: comparable(&self.options, &node.path, data_hash(node.data.as_deref())),
             acl: self.acl_index(path, &node.acl),
         });
         let source = self.sides(path).source;

@@ -5,7 +5,7 @@
 //! | read the source | [`stream`] (failover), [`source`] (batches), [`nodes`] (lookups), [`coverage`] (unreadable nodes), [`location`] (clones) |
 //! | write the target | [`mirror`], configured by [`map`] and [`acls`]; [`trust`] checks who can modify its state |
 //! | run a link | [`supervisor`] (active instance, retries), [`direct`] (the replication loop), [`metrics`] |
-//! | operate a link | [`status`], [`verify`], [`switchover`], [`promote`]; `subtree_acls` finds the rules that the target lacks |
+//! | operate a link | [`status`], [`verify`], [`switchover`], [`promote`]; `subtree_acls` reads and compares the rules |
 
 pub mod acls;
 pub mod change;
@@ -58,5 +58,7 @@ pub use request::get_json;
 pub use session::{create_link_node, ensemble_id};
 pub use source::{Source, SourceUpdate};
 pub use stream::{SourceEndpoints, Stream, StreamEndReason, StreamOptions, StreamUpdate};
-pub use subtree_acls::{RuleCopy, RuleMonitor, RuleWarning, check_rules};
+pub use subtree_acls::{RuleCopy, RuleWarning, SourceRules, check_rules};
 pub use trust::TrustedIdentities;
+pub use zooid_subtree::protection::{RuleInstaller, Rules};
+pub use zooid_subtree::sequence::suffix as sequence_suffix;

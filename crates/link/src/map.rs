@@ -2,8 +2,7 @@
 
 use anyhow::bail;
 use zooid_proto::path::validate;
-use zooid_proto::reserved::SYSTEM_SUBTREES;
-pub use zooid_subtree::path::is_within;
+pub use zooid_subtree::path::{is_reserved, is_within};
 
 /// The replicated subtrees, each with its root in the source and in the target.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -83,11 +82,6 @@ impl PathMap {
         let words = self.0.iter().map(|(from, to)| format!("{from}={to}"));
         words.collect()
     }
-}
-
-/// Returns whether a path is within `/zooid` or `/zookeeper`, which are never replicated.
-pub fn is_reserved(path: &str) -> bool {
-    SYSTEM_SUBTREES.iter().any(|own| is_within(path, own))
 }
 
 fn moved(path: &str, from: &str, to: &str) -> String {

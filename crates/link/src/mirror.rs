@@ -7,6 +7,7 @@
 //! - `translate`: changes to writes; `batch`: writes and their expected versions
 //! - `pipeline`: sending and recovery; `conflict`, `decision`: rejected multis
 //! - `acl_check`: keeps data out of nodes that an earlier conflict left with another ACL
+//! - `kept`: the conflicts that outlast a restart; `protection`: the subtree ACLs; `records`: stores both
 //! - `full_sync`: makes the target equal to a scan of the source, which `staging` holds
 //! - [`compare`], [`digest`]: compare the target with a scan
 
@@ -17,7 +18,10 @@ mod conflict;
 mod decision;
 pub mod digest;
 mod full_sync;
+mod kept;
 mod pipeline;
+mod protection;
+mod records;
 mod staging;
 mod translate;
 
@@ -48,7 +52,12 @@ use acl_check::UnverifiedAcls;
 use batch::{Batch, MAX_CACHED_NODES, WrittenVersions};
 use decision::ConflictKind;
 pub use full_sync::{MassDeletionError, SourceTree};
+pub(crate) use kept::KEPT;
+pub use kept::SourceContents;
 use pipeline::InFlightMulti;
+pub use protection::RULE_CHECK_INTERVAL;
+pub(crate) use protection::RULES;
+use protection::RuleState;
 
 /// Conflicts beyond this number are logged at exponentially growing intervals.
 const MAX_LOGGED_CONFLICTS: u64 = 20;
@@ -76,6 +85,9 @@ pub struct Target {
     replay_until: i64,
     in_flight: VecDeque<InFlightMulti>,
     versions: WrittenVersions,
+    /// The target's transaction in which an earlier instance last wrote the state, or `i64::MAX`.
+    checkpoint_zxid: i64,
+    rules: RuleState,
     unverified: UnverifiedAcls,
     /// Hashes the target paths in the sets below.
     hasher: RandomState,
@@ -181,6 +193,7 @@ impl Target {
         }
         (state.map, state.ephemerals, state.acl) = (map, ephemerals, acl);
         state.from.clone_from(&options.from);
+        state.accepts_target_access = options.accepts_target_access;
         // A source that never answers counts as silent from now on.
         if state.source_heard == 0 {
             state.source_heard = now_ms();
@@ -193,6 +206,8 @@ impl Target {
         target.replay_until = state.until;
         target.unverified.has_earlier_conflicts = !state.conflicts.is_empty();
         (target.next, target.stored) = (state.clone(), state);
+        target.load_kept().await?;
+        target.rules.stored = target.load_record(RULES).await?;
         Ok(target)
     }
 
@@ -222,6 +237,8 @@ impl Target {
             replay_until: 0,
             in_flight: VecDeque::new(),
             versions: WrittenVersions::default(),
+            checkpoint_zxid: i64::MAX,
+            rules: RuleState::default(),
             unverified: UnverifiedAcls::default(),
             hasher: RandomState::new(),
             ephemerals: HashSet::new(),

@@ -1,6 +1,9 @@
 //! Defines the settings that determine what a link writes to its target.
 
+use std::sync::Arc;
+
 use zooid_model::link::State;
+use zooid_subtree::protection::RuleInstaller;
 
 use crate::acls::AclPolicy;
 use crate::map::PathMap;
@@ -52,6 +55,10 @@ pub struct TargetOptions {
     pub conflicts: ConflictPolicy,
     /// The scheme and credentials of each `addAuth` call.
     pub auth: Vec<(String, Vec<u8>)>,
+    /// Ignores the source's subtree ACLs.
+    pub accepts_target_access: bool,
+    /// Installs those in the target.
+    pub installer: Option<Arc<dyn RuleInstaller>>,
 }
 
 impl TargetOptions {
@@ -71,6 +78,7 @@ impl TargetOptions {
                 false => EphemeralPolicy::Leave,
             },
             acls: AclPolicy::new(&state.acl)?,
+            accepts_target_access: state.accepts_target_access,
             ..TargetOptions::default()
         })
     }

@@ -10,12 +10,13 @@ use sha2::{Digest as _, Sha256};
 use zooid_model::id::{HexId, parse_id};
 use zooid_model::link::{cursor_text, cursor_zxid};
 use zooid_proto::path::parent;
-use zooid_proto::reserved::LINKS;
+use zooid_proto::reserved::{LINKS, POLICY, is_policy};
 
 use crate::change::{Change, DecodedChange, Kind, Metadata};
 use crate::counters::SourceCounters;
 use crate::coverage::{ScanCompletenessCheck, SourceCoverage};
 use crate::events::Event;
+use crate::fingerprints::NULL_HASH;
 use crate::map::{PathMap, is_reserved, is_within};
 use crate::nodes::SourceNodeClient;
 use crate::stream::{SourceEndpoints, Stream, StreamOptions, StreamUpdate};
@@ -122,7 +123,7 @@ impl Source {
         let roots = map.source_roots();
         let mut prefixes = roots.clone();
         if !prefixes.iter().any(|prefix| prefix == "/") {
-            prefixes.push(LINKS.to_owned());
+            prefixes.extend([LINKS, POLICY].map(str::to_owned));
         }
         let is_scanning = batcher.cursor.is_empty();
         let wants = StreamOptions {
@@ -229,6 +230,16 @@ impl Source {
         &self.batcher.coverage
     }
 
+    /// Returns whether the subtree ACLs may have changed since the last call. The first call returns `true`.
+    pub(crate) fn take_policy_change(&mut self) -> bool {
+        std::mem::take(&mut self.batcher.has_new_policy)
+    }
+
+    /// Returns the index of the member that is being read.
+    pub(crate) fn member(&self) -> usize {
+        self.stream.member()
+    }
+
     /// Returns the sequence counters that were received since the last call.
     pub(crate) fn take_counters(&mut self) -> SourceCounters {
         std::mem::take(&mut self.batcher.counters)
@@ -284,6 +295,7 @@ struct Batcher {
     links: Vec<(i64, Vec<String>)>,
     coverage: SourceCoverage,
     counters: SourceCounters,
+    has_new_policy: bool,
 }
 
 impl Batcher {
@@ -298,6 +310,7 @@ impl Batcher {
             links: links.map(|(id, origins)| (id.0, origins)).collect(),
             coverage: SourceCoverage::default(),
             counters: SourceCounters::default(),
+            has_new_policy: true,
         }
     }
 
@@ -327,6 +340,7 @@ impl Batcher {
             let place = event.id.context("a change event has no cursor")?;
             let decoded = DecodedChange::parse(&event.data)?;
             self.coverage.observe(&decoded);
+            self.has_new_policy |= is_policy(decoded.path());
             let DecodedChange::Visible(mut change, metadata) = decoded else {
                 self.cursor = place;
                 continue;
@@ -414,7 +428,7 @@ fn head(data: &str) -> anyhow::Result<String> {
 /// Returns the SHA-256 that an event carries. Null data has the hash of empty data.
 fn data_hash(metadata: &Metadata) -> anyhow::Result<Vec<u8>> {
     let Some(digits) = &metadata.sha256 else {
-        return Ok(Sha256::digest(b"").to_vec());
+        return Ok(NULL_HASH.to_vec());
     };
     let byte = |index: usize| u8::from_str_radix(digits.get(2 * index..2 * index + 2)?, 16).ok();
     let bytes: Option<Vec<u8>> = (0..Sha256::output_size()).map(byte).collect();

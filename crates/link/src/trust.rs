@@ -9,6 +9,7 @@ use zooid_model::link::LOCK;
 use zooid_proto::reserved::{ID, LINKS, ROOT};
 
 use crate::location::SOURCE;
+use crate::mirror::{KEPT, RULES};
 use crate::session::{MODIFY, create_link_node, link_path};
 
 /// The prefix of the temporary node that reveals a session's identities.
@@ -49,8 +50,9 @@ impl TrustedIdentities {
         let Some(own) = own_identities(client, &node).await? else {
             return Ok(());
         };
-        let [lock, source] = [LOCK, SOURCE].map(|child| format!("{node}/{child}"));
-        for path in [ROOT, ID, LINKS, &node, &lock, &source] {
+        let [lock, source, kept, rules] =
+            [LOCK, SOURCE, KEPT, RULES].map(|child| format!("{node}/{child}"));
+        for path in [ROOT, ID, LINKS, &node, &lock, &source, &kept, &rules] {
             let list = match client.get_acl(path).await {
                 // Its parent has passed, so only a trusted identity can create it.
                 Err(error) if error.is_no_node() => continue,

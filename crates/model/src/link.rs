@@ -68,6 +68,9 @@ pub struct State {
     pub ephemerals: String,
     /// The values of `--acl`.
     pub acl: Vec<String>,
+    /// Whether the link runs with `--accept-target-access`.
+    #[serde(rename = "acceptsTargetAccess", skip_serializing_if = "is_default")]
+    pub accepts_target_access: bool,
 }
 
 impl Default for State {
@@ -90,6 +93,7 @@ impl Default for State {
             theirs: BTreeMap::new(),
             ephemerals: String::new(),
             acl: Vec::new(),
+            accepts_target_access: false,
         }
     }
 }

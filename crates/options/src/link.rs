@@ -1,11 +1,13 @@
 //! The options that `zooid link` and `zooid-kafka` share.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
 use zooid_link::supervisor::Supervisor;
 use zooid_link::{
-    AclPolicy, ConflictPolicy, EphemeralPolicy, SourceEndpoints, TargetOptions, TrustedIdentities,
+    AclPolicy, ConflictPolicy, EphemeralPolicy, RuleInstaller, SourceEndpoints, TargetOptions,
+    TrustedIdentities,
 };
 
 use crate::connection::Connection;
@@ -29,6 +31,9 @@ pub struct ReplicationArgs {
     /// delete or overwrite any node after the source was restored. The option covers one such rollback.
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     allow_deletes: usize,
+    /// Do not install the source's subtree ACLs in the target, even if anyone can then read the copy.
+    #[arg(long)]
+    accept_target_access: bool,
     #[command(flatten)]
     trust: TrustArgs,
 }
@@ -50,7 +55,12 @@ impl ReplicationArgs {
     ///
     /// # Errors
     /// `--acl` is invalid.
-    pub fn supervisor(&self, name: &str, target: Connection) -> anyhow::Result<Supervisor> {
+    pub fn supervisor(
+        &self,
+        name: &str,
+        target: Connection,
+        installer: Arc<dyn RuleInstaller>,
+    ) -> anyhow::Result<Supervisor> {
         let options = TargetOptions {
             name: name.to_owned(),
             ephemerals: match self.ephemerals {
@@ -63,6 +73,8 @@ impl ReplicationArgs {
                 ConflictsArg::Overwrite => ConflictPolicy::Overwrite,
             },
             auth: target.auth,
+            accepts_target_access: self.accept_target_access,
+            installer: Some(installer),
             ..TargetOptions::default()
         };
         Ok(Supervisor {

@@ -1,8 +1,10 @@
 """Ensembles with an HTTP port, and `zooid link` between them."""
 
+import contextlib
 import json
 import os
 import subprocess
+from collections.abc import Iterator
 from typing import Any
 
 from harness import wire
@@ -30,6 +32,18 @@ def new_ensemble(kinds: str, folder: str, reap_containers: bool = False) -> Ense
     # Processes are killed, not the machine.
     settings = {"extendedTypesEnabled": "true", "snapCount": 100_000, "forceSync": "no"}
     return Ensemble(kinds, folder, settings, setup=setup, properties=[] if reap_containers else [NO_CONTAINER_REAPING])
+
+
+@contextlib.contextmanager
+def standalone(kind: str, folder: str) -> Iterator[Ensemble]:
+    """An ensemble of one, which serves."""
+    ensemble = new_ensemble(kind, folder)
+    ensemble.start()
+    try:
+        eventually(ensemble.members[0].mode, "the server serves")
+        yield ensemble
+    finally:
+        ensemble.end()
 
 
 def admin_addresses(ensemble: Ensemble) -> str:

@@ -1,6 +1,5 @@
-"""Links between ensembles with subtree ACLs: the rules that a target lacks, and the logins that may switch."""
+"""Links between ensembles with subtree ACLs: the rules that travel with the data, and the logins that may switch."""
 
-import contextlib
 import os
 import pty
 import re
@@ -14,21 +13,11 @@ from harness.expect import DEADLINE_S, eventually
 from harness.server import ZOOID
 from storage.changes.follower import environment
 
-from .linked import Link, new_ensemble, superuser, zooid
+from .linked import Link, standalone, superuser, zooid
 from .pair import Pair
+from .test_accidents import exits
 
 ODD = "it's $HOME"
-
-
-@contextlib.contextmanager
-def standalone(kind, folder):
-    ensemble = new_ensemble(kind, folder)
-    ensemble.start()
-    try:
-        eventually(ensemble.members[0].mode, "the server serves")
-        yield ensemble
-    finally:
-        ensemble.end()
 
 
 def set_rule(ensemble, path, acl, *words):
@@ -44,8 +33,50 @@ def switch_options(link):
     return ["--from-clients", link.source.connect_string]
 
 
-def test_a_missing_rule_is_reported_with_the_command_that_copies_it(folder):
+def rules(ensemble):
+    listed = zooid("subtree-acl", "list", "--export", "--data-dir", ensemble.members[0].data)
+    return [line.split() for line in listed.stdout.splitlines() if line.startswith("/")]
+
+
+def test_a_running_link_installs_a_rule_before_its_data_and_updates_only_its_own(folder):
     pair = Pair(folder)
+    anonymous = pair.target.members[0].client()
+    set_rule(pair.source, "/app/new", "ip:10.0.0.1:cdrwa")
+    set_rule(pair.source, "/app/new/inner", "ip:10.0.0.2:r")
+    pair.carry("new")
+    with pytest.raises(wire.Refused):
+        anonymous.get("/copy/new")
+    set_rule(pair.target, "/copy/new/inner", "ip:10.0.0.9:r")
+    pair.link.stop()
+    for path in ("/app/new", "/app/new/inner"):
+        set_rule(pair.source, path, "ip:10.0.0.3:r")
+    pair.link.start()
+    pair.carry("later")
+    assert rules(pair.target) == [["/copy/new", "ip:10.0.0.3:r"], ["/copy/new/inner", "ip:10.0.0.9:r"]]
+    assert pair.there.get("/zooid/links/one/rules").startswith(b'{"format":1,"installed":{"/copy/new":["')
+    assert run(pair.link, "verify").returncode == 0
+
+    set_rule(pair.target, "/copy/new", "world:anyone:r")
+    pair.carry("still-running")
+    done = run(pair.link, "verify")
+    assert done.returncode == 1 and "anyone can read" in done.stderr, done.stderr
+    pair.end()
+
+
+@pytest.mark.full
+def test_a_link_removes_its_rule_after_the_source_has(folder):
+    pair = Pair(folder)
+    set_rule(pair.source, "/app", "ip:10.0.0.1:cdrwa")
+    pair.carry("protected")
+    assert rules(pair.target) == [["/copy", "ip:10.0.0.1:cdrwa"]]
+    assert zooid("subtree-acl", "remove", "/app", "--data-dir", pair.source.members[0].data).returncode == 0
+    eventually(lambda: "is_removed=true" in pair.link.log(), pair.link.log_tail)
+    assert rules(pair.target) == []
+    pair.end()
+
+
+def test_a_missing_rule_is_reported_with_the_command_that_copies_it(folder):
+    pair = Pair(folder, "--accept-target-access")
     link = pair.link
     pair.carry(ODD)
     assert run(link, "verify").stderr == ""
@@ -53,10 +84,6 @@ def test_a_missing_rule_is_reported_with_the_command_that_copies_it(folder):
     set_rule(pair.source, f"/app/{ODD}", "ip:10.0.0.2:r")
     set_rule(pair.source, "/other", "ip:10.0.0.3:r")
     set_rule(pair.target, "/copy", "ip:10.0.0.1:cdrwa", "--trial")
-    link.stop()
-    link.start()
-    pair.carry("restarted")
-    eventually(lambda: "zooid subtree-acl set /copy ip:10.0.0.1:cdrwa --server" in link.log(), link.log_tail)
     for done in run(link, "switch", "--dry-run", *switch_options(link)), run(link, "verify"):
         assert done.returncode == 0 and "no rule protects /copy there" in done.stderr, done.stderr
 
@@ -101,6 +128,10 @@ def test_an_ordinary_login_switches_only_a_subtree_that_it_administers(folder, p
         set_rule(source, "/other", "ip:10.0.0.1:cdrwa")
         set_rule(source, "/app", f"ip:127.0.0.0/8:{permissions}")
         link = AnonymousLink("one", source, target, ["/app"], folder, from_user=None)
+        assert exits(link) == 1
+        assert "only an administrator" in link.log() and not superuser(target).exists("/app"), link.log()
+        link.words.append("--accept-target-access")
+        link.start()
         link.copied()
         for words in ["--dry-run"], []:
             done = run(link, "switch", *switch_options(link), *words)
@@ -111,12 +142,16 @@ def test_an_ordinary_login_switches_only_a_subtree_that_it_administers(folder, p
 
 @pytest.mark.java
 @pytest.mark.full
-def test_the_rules_of_a_java_target_are_unknown(folder):
+def test_a_running_link_to_java_continues_and_fails_its_verification(folder):
     with standalone("z", f"{folder}/a") as source, standalone("j", f"{folder}/b") as target:
-        superuser(source).create("/app")
-        set_rule(source, "/app", "ip:10.0.0.1:r")
+        here, there = superuser(source), superuser(target)
+        here.create("/app")
         link = Link("one", source, target, ["/app"], folder)
         link.copied()
+        set_rule(source, "/app", "ip:10.0.0.1:r")
+        here.create("/app/later")
+        eventually(lambda: there.exists("/app/later"), link.log_tail)
+        assert "anyone can read the copy" in link.log()
         done = run(link, "verify")
-        assert done.returncode == 0 and "the target's are unknown" in done.stderr, done.stderr
+        assert done.returncode == 1 and "the target's are unknown" in done.stderr, done.stderr
         link.kill()

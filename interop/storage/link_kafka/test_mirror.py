@@ -21,7 +21,7 @@ from harness.server import ZOOID
 from storage.backup.writers import Load
 from storage.changes.follower import PASSWORD, Follower
 from storage.link import measure
-from storage.link.linked import admin_addresses, differences, new_ensemble, superuser, tree
+from storage.link.linked import admin_addresses, differences, new_ensemble, superuser, tree, zooid
 
 from . import brokers, order, secure
 
@@ -290,6 +290,43 @@ def test_two_way_mirror(world):
     for ensemble in ensembles:
         ensemble.end()
     note(told)
+
+
+def test_rules_counters_and_conflicts_travel_through_a_topic(world):
+    source, target = (measure.server(world.folder, name) for name in ("protected", "protected-copy"))
+    here, there = superuser(source), superuser(target)
+
+    def protect(path):
+        done = zooid("subtree-acl", "set", path, "ip:192.0.2.1:cdrwa", "--data-dir", source.members[0].data)
+        assert done.returncode == 0, done.stderr
+
+    for path in ("/app", "/app/first", "/app/local", "/app/0412345678"):
+        here.create(path)
+    protect("/app/first")
+    folder = os.path.join(world.folder, "with-rules")
+    to = brokers.to_kafka(folder, source, world.cluster.address, "--map", "/app=protected")
+    back = brokers.from_kafka(folder, world.cluster.address, target, "--topic", "protected")
+    eventually(lambda: "full sync complete" in back.log(), back.log_tail)
+    there.set("/app/local", b"theirs")
+    protect("/app/second")
+    for path in ("/app/0498765432", "/app/second"):
+        here.create(path)
+    world.reaches(target, "/app/second", to, back)
+    for path in ("/app/first", "/app/second"):
+        with pytest.raises(wire.Refused):
+            target.members[0].client().get(path)
+    back.stop()
+    back.start()
+    eventually(lambda: "resuming from the checkpoint" in back.log(), back.log_tail)
+    here.set("/app/local", b"ours")
+    here.create("/app/end")
+    world.reaches(target, "/app/end", to, back)
+    assert there.get("/app/local") == b"theirs"
+    assert there.create("/app/n-", flags=wire.SEQUENTIAL) == "/app/n-0000000006"
+    for link in (to, back):
+        link.kill()
+    for ensemble in (source, target):
+        ensemble.end()
 
 
 def test_operational_accidents(world):

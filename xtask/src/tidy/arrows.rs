@@ -159,7 +159,7 @@ pub(super) const LAYERS: &[Layer] = &[
                 "runtime", "sasl", "server", "store", "subtree", "template", "tls", "tree"],
             "the `zooid` binary: arguments, terminal output, the shell, child processes")
             .tests_use(&["ports"]),
-        ordinary("kafka", &["client", "link", "model", "options", "proto"],
+        ordinary("kafka", &["client", "link", "model", "ops", "options", "proto"],
             "the `zooid-kafka` binary: a link through Kafka, with librdkafka"),
         ordinary("test", &["ports", "proto", "client", "config", "runtime", "server"],
             "real servers for Rust tests"),

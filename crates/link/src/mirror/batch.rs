@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use zooid_client::{Acl, CreateMode, Op};
 
+use super::kept::KeptNodes;
 use crate::change::NodeLifetime;
 use crate::node::Node;
 use crate::session::rejected_set;
@@ -218,6 +219,8 @@ impl Batch {
 pub(crate) struct WrittenVersions {
     hasher: RandomState,
     all: HashMap<u64, Expected>,
+    /// The paths that are [`Expected::Foreign`], also those that only an earlier instance has seen.
+    pub(super) kept: KeptNodes,
 }
 
 impl WrittenVersions {
@@ -233,6 +236,7 @@ impl WrittenVersions {
     }
 
     pub(crate) fn record(&mut self, path: &str, version: Option<Expected>) {
+        self.kept.set(path, version == Some(Expected::Foreign));
         let key = self.hasher.hash_one(path);
         match version {
             Some(version) if self.all.len() < MAX_CACHED_NODES || self.all.contains_key(&key) => {
@@ -250,8 +254,10 @@ impl WrittenVersions {
             let key = self.hasher.hash_one(&write.path);
             match write.action {
                 Action::Create { .. } => {
-                    if self.all.len() < MAX_CACHED_NODES {
-                        self.all.insert(key, Expected::Version(0));
+                    if self.all.len() < MAX_CACHED_NODES
+                        && self.all.insert(key, Expected::Version(0)) == Some(Expected::Foreign)
+                    {
+                        self.kept.set(&write.path, false);
                     }
                 }
                 Action::Set { .. } => {

@@ -48,7 +48,12 @@ pub async fn compare(
             None => differences.push(Difference::at(&found, DifferenceKind::Extra)),
             Some((path, node)) => {
                 known(path, found.stat.version);
-                changed.extend(content_differences(node.data.as_deref(), &node.acl, &found));
+                changed.extend(content_differences(
+                    node.data.as_deref(),
+                    &node.acl,
+                    &found,
+                    roots,
+                ));
                 present.insert(path);
             }
         }

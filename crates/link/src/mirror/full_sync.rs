@@ -11,6 +11,7 @@ use zooid_model::id::parse_id;
 use zooid_model::link::cursor_zxid;
 use zooid_proto::path::parent;
 use zooid_proto::zxid::epoch;
+use zooid_subtree::delete::is_mass_delete;
 use zooid_subtree::{ensure_path, read_node};
 
 use super::Target;
@@ -30,8 +31,6 @@ use crate::session::{create_protected, delete_if_present, has_transient_cause, i
 /// The child of a link's node that exists from the first write of a rollback to its last. The first write replaces the
 /// checkpoint, which was the only other evidence that the target may be newer than the source.
 const ROLLBACK: &str = "rollback";
-/// Fewer deletions than this are not a [`MassDeletionError`].
-const MIN_MASS_DELETION: usize = 10;
 /// The only sign of a restore in a topic or a source that reports no forks. A restore skips at least 65,536 epochs, and
 /// elections after the restore point may have used some of them.
 const MIN_RESTORE_EPOCH_JUMP: i64 = 0x8000;
@@ -267,7 +266,7 @@ impl Target {
                 return differences.push(Difference::at(&found, DifferenceKind::Extra));
             };
             let before = differences.len();
-            differences.extend(content_differences(node.data, node.acl, &found));
+            differences.extend(content_differences(node.data, node.acl, &found, roots));
             // `split_by_owner` still needs the old version of a node that differs.
             if differences.len() == before {
                 self.versions
@@ -312,7 +311,7 @@ impl Target {
                 && it.there.is_some_and(|stat| stat.ephemeral_owner == 0)
         });
         let deletes = deletes.count();
-        let is_mass_deletion = deletes >= MIN_MASS_DELETION && deletes > total / 2;
+        let is_mass_deletion = is_mass_delete(deletes as u64, total as u64);
         match is_mass_deletion && deletes > self.allowed_deletes.load(Ordering::Relaxed) {
             true => Err(MassDeletionError { deletes, total }),
             false => Ok(()),
@@ -347,6 +346,12 @@ impl Target {
             };
             match self.versions.of(&difference.path) {
                 Some(expected) => !expected.matches(stat.version),
+                None if self.versions.kept.contains(&difference.path) => true,
+                None if difference.what != DifferenceKind::Extra
+                    && self.was_changed_by_others(&difference.path, stat) =>
+                {
+                    true
+                }
                 None if *foreign_until == 0 => false,
                 None => difference.what == DifferenceKind::Extra || stat.czxid <= *foreign_until,
             }

@@ -135,6 +135,7 @@ impl Target {
             self.ready().await;
             self.process_responses().await?;
         }
+        self.store_kept().await?;
         self.submit(batch).await;
         Ok(())
     }
@@ -248,7 +249,9 @@ impl Target {
         // Only the first unapplied multi failed for a reason of its own.
         let mut unapplied = unapplied.into_iter().map(|(response, _)| response);
         if let Some(failed) = unapplied.next() {
-            for mut batch in self.retry_batches(failed.batch, failed.result).await? {
+            let batches = self.retry_batches(failed.batch, failed.result).await?;
+            self.store_kept().await?;
+            for mut batch in batches {
                 if batch.writes.iter().any(Write::is_acl) {
                     // Nothing is in flight, so these writes still precede the remaining multis.
                     Box::pin(self.write(std::mem::take(&mut batch.writes), batch)).await?;

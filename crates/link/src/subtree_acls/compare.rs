@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use zooid_client::{Acl, Identity};
+use zooid_client::{Acl, Identity, perms};
 use zooid_proto::Jute as _;
 use zooid_proto::records::Id;
-use zooid_subtree::acl::format;
-use zooid_subtree::path::ancestors;
+use zooid_subtree::acl::{format, is_granted_to_anyone};
+use zooid_subtree::path::is_reserved;
+use zooid_subtree::protection::Rules;
 
 use crate::acls::AclPolicy;
-use crate::map::PathMap;
 use crate::options::TargetOptions;
-
-/// The enforced rules of an ensemble by path. An ACL is `None` if this user may not read it.
-pub(super) type Rules = BTreeMap<String, Option<Vec<Acl<'static>>>>;
 
 /// The target's rules, and the session that has read them.
 #[derive(Debug)]
@@ -31,6 +28,8 @@ pub struct RuleWarning {
     pub problem: String,
     /// `None` if the source's rules are unknown.
     pub copy: Option<RuleCopy>,
+    /// Whether anyone can read a protected subtree in the target, and the link does not accept that.
+    pub is_exposure: bool,
 }
 
 /// The arguments with which `zooid subtree-acl set` copies a rule to the target.
@@ -51,15 +50,26 @@ impl RuleWarning {
                 "the source's subtree ACLs are unknown ({reason}): compare `zooid subtree-acl list` on both sides"
             ),
             copy: None,
+            is_exposure: false,
         }
     }
 }
 
-/// Whether any of the source's rules applies to a replicated node.
-pub(super) fn covers_any(source: &Rules, map: &PathMap) -> bool {
-    let mut roots = map.pairs().iter();
-    roots.any(|(from, _)| nearest(source, from).is_some())
-        || source.keys().any(|path| map.to(path).is_some())
+/// Returns the source's rules for the replicated subtrees, with their paths and identities in the target.
+pub(crate) fn wanted_rules(source: &Rules, options: &TargetOptions) -> Rules {
+    let mut source = source.clone();
+    source.0.retain(|path, _| !is_reserved(path));
+    let rules = (options.map.pairs().iter()).flat_map(|(from, to)| source.mapped(from, to).0);
+    let rules = rules.map(|(path, acl)| (path, acl.map(|acl| mapped(&options.acls, &acl))));
+    Rules(rules.collect())
+}
+
+impl TargetOptions {
+    /// Whether the target needs none of the source's rules: the user has said so, or `--acl` restricts every node.
+    pub(crate) fn ignores_rules(&self) -> bool {
+        self.accepts_target_access
+            || matches!(&self.acls, AclPolicy::Replace(acl) if !is_granted_to_anyone(acl, perms::READ))
+    }
 }
 
 /// Compares both sides at each path where a rule begins. `target` is the reason if its rules are unknown.
@@ -71,20 +81,20 @@ pub(super) fn compare(
     let map = &options.map;
     // By target path: the source path, and whether a rule of the source begins there.
     let mut paths = BTreeMap::new();
-    for to in target.iter().flat_map(|it| it.rules.keys()) {
+    for to in target.iter().flat_map(|it| it.rules.0.keys()) {
         paths.extend(map.from(to).map(|from| (to.clone(), (from, false))));
     }
-    for from in source.keys().cloned().chain(map.source_roots()) {
+    for from in source.0.keys().cloned().chain(map.source_roots()) {
         paths.extend(map.to(&from).map(|to| (to, (from, true))));
     }
     let warnings = paths.into_iter().filter_map(|(to, (from, begins_rule))| {
-        let (rule, acl) = nearest(source, &from)?;
+        let (rule, acl) = source.nearest(&from)?;
         let wanted = acl.map(|acl| mapped(&options.acls, acl));
         let problem = match target {
             Err(reason) => format!(
                 "the source has a subtree ACL for {rule}, and the target's are unknown ({reason})"
             ),
-            Ok(target) => match (wanted.as_deref(), nearest(&target.rules, &to)) {
+            Ok(target) => match (wanted.as_deref(), target.rules.nearest(&to)) {
                 (_, None) => format!(
                     "the target lacks the source's subtree ACL for {rule}: no rule protects {to} there"
                 ),
@@ -105,8 +115,9 @@ pub(super) fn compare(
                 ),
             },
         };
+        let is_exposure = !options.ignores_rules() && source.restricts(&from) && !target.is_ok_and(|it| it.rules.restricts(&to));
         let copy = Some(copy(to, wanted, target.is_ok_and(|it| it.is_exempt)));
-        Some(RuleWarning { problem, copy })
+        Some(RuleWarning { problem, copy, is_exposure })
     });
     warnings.collect()
 }
@@ -116,13 +127,6 @@ impl TargetRules {
         let mut own = self.identities.iter();
         own.any(|it| (&*it.scheme, &*it.user) == user(id))
     }
-}
-
-/// The rule that decides the requests for `path`.
-fn nearest<'r>(rules: &'r Rules, path: &str) -> Option<(&'r str, Option<&'r [Acl<'static>]>)> {
-    let mut paths = std::iter::once(path).chain(ancestors(path));
-    let (path, acl) = paths.find_map(|path| rules.get_key_value(path))?;
-    Some((path, acl.as_deref()))
 }
 
 /// Replaces the identities that `--acl` maps. One ACL for all nodes says nothing about rules.
@@ -183,6 +187,7 @@ fn copy(path: String, acl: Option<Vec<Acl<'static>>>, is_exempt: bool) -> RuleCo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::map::PathMap;
 
     /// Parses `PATH=ACL` words. The ACL `?` is unreadable.
     fn rules(text: &str) -> Rules {
@@ -192,7 +197,7 @@ mod tests {
         let parse = |acl| zooid_subtree::acl::parse(acl).ok();
         let owned = |acl: Vec<Acl<'_>>| acl.into_iter().map(Acl::into_owned).collect();
         let rules = pairs.map(|(path, acl)| (path.to_owned(), parse(acl).map(owned)));
-        rules.collect()
+        Rules(rules.collect())
     }
 
     /// The rules to set in the target, for a link that logs in there as `sasl:link`.
@@ -210,7 +215,7 @@ mod tests {
         });
         let source = rules(source);
         let warnings = compare(&source, target.as_ref().map_err(|it| *it), &options);
-        assert!(warnings.is_empty() || covers_any(&source, &options.map));
+        assert!(warnings.is_empty() || !wanted_rules(&source, &options).is_empty());
         let copies = warnings.into_iter().filter_map(|it| it.copy);
         Vec::from_iter(copies.map(|it| format!("{}={}", it.path, it.acl))).join(" ")
     }

@@ -8,13 +8,13 @@ use zooid_ops::shell::quote;
 use super::TargetArgs;
 use crate::terminal::output::print_error;
 
-/// Prints up to `limit` warnings. Returns whether the source has a rule that the target may lack.
+/// Prints up to `limit` warnings. Returns all of them.
 pub(super) async fn warn(
     members: &SourceEndpoints,
     (target, args): (&Client, &TargetArgs),
     name: &str,
     limit: usize,
-) -> bool {
+) -> Vec<RuleWarning> {
     // The command itself reports a link that does not exist.
     let warnings = check_rules(members, target, name).await.unwrap_or_default();
     for warning in warnings.iter().take(limit) {
@@ -29,17 +29,7 @@ pub(super) async fn warn(
             "zooid: warning: `zooid link verify --all` lists {more} more subtree ACLs"
         ));
     }
-    warnings.iter().any(|it| it.copy.is_some())
-}
-
-pub(super) fn log(warning: &RuleWarning, args: &TargetArgs) {
-    let (problem, copy) = (escape(&warning.problem), warning.copy.as_ref());
-    let advice = copy.map(|it| format!("{}: {}", advice(it), command(it, args)));
-    tracing::warn!(
-        problem,
-        advice = advice.map(tracing::field::display),
-        "links do not replicate subtree ACLs"
-    );
+    warnings
 }
 
 fn advice(copy: &RuleCopy) -> String {

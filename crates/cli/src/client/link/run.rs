@@ -1,17 +1,19 @@
 //! `zooid link run`: replicates until it is stopped.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::Args;
 use zooid_config::{LogFormat, MessagesConfig};
 use zooid_link::metrics::LinkProbe;
 use zooid_link::supervisor::Shutdown;
-use zooid_link::{PathMap, RuleMonitor, direct};
+use zooid_link::{PathMap, direct};
 use zooid_options::SourceArgs;
 use zooid_options::link::{ListenArgs, PreviousSourceArgs, ReplicationArgs};
 use zooid_runtime::platform::systemd;
 
-use super::{TargetArgs, rules};
+use super::TargetArgs;
+use crate::shared::target::remote_installer;
 use crate::shared::{executor, logging, signals};
 
 /// Replicate subtrees from one ensemble to another.
@@ -51,9 +53,9 @@ pub(super) struct RunArgs {
 pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     let map = PathMap::new(&args.map)?;
     let members = args.source.resolve()?.into();
-    let mut supervisor = args
-        .replication
-        .supervisor(&args.name, args.target.resolve()?)?;
+    let target = args.target.resolve()?;
+    let installer = Arc::new(remote_installer(&target));
+    let mut supervisor = args.replication.supervisor(&args.name, target, installer)?;
     supervisor.options.map = map;
     supervisor.previous_source = args.moved.previous_source.clone();
     let messages = MessagesConfig {
@@ -70,11 +72,7 @@ pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
         });
         let probe = LinkProbe::single(&args.name, &supervisor.metrics);
         let _http = args.listen.serve(&probe)?;
-        let monitor = RuleMonitor::new(&members, &supervisor)?;
-        tokio::select! {
-            exit = direct::run(&members, supervisor, &shutdown) => exit?,
-            never = monitor.run(|warning| rules::log(warning, &args.target)) => match never {},
-        };
+        direct::run(&members, supervisor, &shutdown).await?;
         Ok(ExitCode::SUCCESS)
     })?
 }

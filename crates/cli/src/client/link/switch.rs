@@ -78,7 +78,7 @@ pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
             if requires_login(&from).await && !requires_login(&to).await {
                 print_error("warning: only the source requires a login, and links do not copy users or settings");
             }
-            if rules::warn(&members, (target, &args.target), &args.name, MAX_LISTED).await
+            if rules::warn(&members, (target, &args.target), &args.name, MAX_LISTED).await.iter().any(|it| it.copy.is_some())
                 && !args.dry_run
                 && prompt::ask("Switch although the target may lack these rules?") == Some(false)
             {

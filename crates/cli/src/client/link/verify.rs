@@ -22,7 +22,8 @@ const DIGEST_BYTES: usize = 16;
 /// or acl, or as unreadable in the source. A subtree that does not exist in the source is reported as absent. A subtree
 /// ACL that the target lacks gets a warning.
 ///
-/// Exit codes: 0, both sides are equal; 1, they differ or could not be compared in full.
+/// Exit codes: 0, both sides are equal; 1, they differ, could not be compared in full, or anyone can read the copy of a
+/// protected subtree.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid link verify --name standby --from a1:8080 --to b1:2181")]
@@ -42,19 +43,27 @@ pub(super) struct VerifyArgs {
 pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let (members, connection) = (args.source.resolve()?.into(), args.target.resolve()?);
     let limit = if args.all { usize::MAX } else { MAX_LISTED };
-    let (result, counters) =
+    let ((result, counters), warnings) =
         executor::block_on(with_session("target", &connection, async |target| {
             let printer = ProgressPrinter::new();
             let result =
                 verify_with_counters(&members, target, &args.name, &|step| printer.print(step))
                     .await?;
             drop(printer);
-            rules::warn(&members, (target, &args.target), &args.name, limit).await;
-            Ok(result)
+            Ok((
+                result,
+                rules::warn(&members, (target, &args.target), &args.name, limit).await,
+            ))
         }))??;
     warn_about_counters(&counters, limit);
     print(&(digests(&result) + &report(&result, limit)))?;
-    Ok(exit_code(result.is_equal()))
+    let is_exposed = warnings.iter().any(|it| it.is_exposure);
+    if is_exposed {
+        print_error(
+            "zooid: anyone can read nodes in the target that a subtree ACL protects in the source",
+        );
+    }
+    Ok(exit_code(result.is_equal() && !is_exposed))
 }
 
 fn warn_about_counters(counters: &[LaggingSequenceCounter], limit: usize) {

@@ -1,0 +1,219 @@
+//! Remembers across restarts which nodes of the target other clients have changed.
+//!
+//! A running link recognises such a node by its version. A new instance knows no versions, so it takes a node for
+//! another client's if it is in the stored set, if it is newer than the checkpoint, or if it differs from a source node
+//! that is not.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::BuildHasher as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use zooid_client::{Acl, Stat};
+
+use super::batch::Expected;
+use super::{SupersededError, Target};
+use crate::change::{Change, Kind};
+use crate::difference::walk;
+use crate::node::ReplicaNodes;
+use crate::options::ConflictPolicy;
+use crate::progress::ProgressLog;
+use crate::session::has_transient_cause;
+
+/// The child of a link's node that holds its [`KeptNodes`].
+pub(crate) const KEPT: &str = "kept";
+/// The number of paths that are stored, which fits one request. Only the comparison with the source finds any others.
+const MAX_STORED_PATHS: usize = 40_000;
+
+type PathHash = [u8; 8];
+
+/// The nodes that the link leaves to other clients. The state is world-readable, so it has hashes instead of paths.
+#[derive(Debug, Default)]
+pub(crate) struct KeptNodes {
+    hashes: BTreeSet<PathHash>,
+    is_changed: bool,
+}
+
+/// The stored form of [`KeptNodes`].
+#[derive(Default, Serialize, Deserialize)]
+struct KeptRecord {
+    /// The concatenated hashes, in Base64.
+    paths: String,
+}
+
+fn short_hash(bytes: &[u8]) -> PathHash {
+    *Sha256::digest(bytes)
+        .first_chunk()
+        .expect("a SHA-256 has 32 bytes")
+}
+
+impl KeptNodes {
+    pub(super) fn contains(&self, path: &str) -> bool {
+        !self.hashes.is_empty() && self.hashes.contains(&short_hash(path.as_bytes()))
+    }
+
+    pub(super) fn set(&mut self, path: &str, is_kept: bool) {
+        self.is_changed |= match is_kept {
+            true => self.hashes.insert(short_hash(path.as_bytes())),
+            false => !self.hashes.is_empty() && self.hashes.remove(&short_hash(path.as_bytes())),
+        };
+    }
+}
+
+/// The source's nodes, for [`Target::find_conflicts`].
+#[derive(Debug, Default)]
+pub struct SourceContents(HashMap<u64, SourceContent>);
+
+impl SourceContents {
+    /// Takes every node for one that has changed since the checkpoint.
+    pub(crate) fn forget_data(&mut self) {
+        self.0.values_mut().for_each(|content| content.data = None);
+    }
+}
+
+#[derive(Debug)]
+struct SourceContent {
+    /// `None` if the node has changed since the checkpoint.
+    data: Option<PathHash>,
+    acl: u64,
+}
+
+impl Target {
+    /// Whether a link that resumes must call [`Target::find_conflicts`] first.
+    pub fn keeps_conflicts(&self) -> bool {
+        self.options.conflicts == ConflictPolicy::Refuse
+    }
+
+    /// Adds a source node to `contents`, or removes a deleted one. Its data must be its SHA-256. `is_replicated` says that
+    /// the checkpoint covers its last change.
+    pub fn add_content(&self, contents: &mut SourceContents, change: Change, is_replicated: bool) {
+        let Some(path) = self.options.map.to(&change.path) else {
+            return;
+        };
+        let (key, exists) = (self.hasher.hash_one(&path), change.kind != Kind::Delete);
+        // An ACL that cannot be replicated is reported when a change needs it.
+        match ReplicaNodes::new(&self.options, &path, change) {
+            Ok(Some(ReplicaNodes { node, .. })) if exists => {
+                let data = node
+                    .data
+                    .and_then(|hash| hash.first_chunk().copied())
+                    .filter(|_| is_replicated);
+                contents.0.insert(
+                    key,
+                    SourceContent {
+                        data,
+                        acl: self.acl_hash(&node.acl),
+                    },
+                );
+            }
+            _ => _ = contents.0.remove(&key),
+        }
+    }
+
+    /// Reads the target's subtrees, and learns the versions that this instance would know had it written them.
+    ///
+    /// # Errors
+    /// A node is unreadable, or those of [`Target::apply`].
+    pub async fn find_conflicts(&mut self, contents: SourceContents) -> anyhow::Result<()> {
+        let (roots, mut progress) = (self.options.map.target_roots(), ProgressLog::default());
+        self.versions.reserve(contents.0.len());
+        loop {
+            let (client, mut kept, mut count) = (self.client.clone(), KeptNodes::default(), 0);
+            let walked = walk(&client, &roots, |found| {
+                count += 1;
+                progress.report("reading the target", count, None);
+                let key = self.hasher.hash_one(&found.path);
+                let source = contents.0.get(&key);
+                let differs = source.and_then(|it| it.data).is_some_and(|hash| {
+                    // Null and empty data are no conflict: a full sync may have left the one for the other.
+                    let data = found.data.as_deref().unwrap_or_default();
+                    hash != short_hash(data) && !(data.is_empty() && hash == PathHash::default())
+                });
+                // A later node that only the target has is no replica. A full sync decides about it.
+                let is_replica = source.is_some() || found.stat.czxid <= self.checkpoint_zxid;
+                if differs || is_replica && self.was_changed_by_others(&found.path, &found.stat) {
+                    kept.set(&found.path, true);
+                    self.versions.record(&found.path, Some(Expected::Foreign));
+                } else if let Some(source) = source {
+                    self.versions
+                        .record(&found.path, Some(Expected::Version(found.stat.version)));
+                    if self.unverified.has_earlier_conflicts
+                        && source.acl != self.acl_hash(&found.acl)
+                    {
+                        self.unverified.suspects.insert(key);
+                    }
+                }
+            });
+            match walked.await {
+                Err(error) if has_transient_cause(&error) => _ = self.read().await?,
+                walked => {
+                    walked?;
+                    // This drops the paths of deleted nodes.
+                    let before = &self.versions.kept;
+                    kept.is_changed = before.is_changed || before.hashes != kept.hashes;
+                    if !kept.hashes.is_empty() {
+                        tracing::warn!(
+                            nodes = kept.hashes.len(),
+                            "keeping the target's version of nodes that other clients have changed"
+                        );
+                    }
+                    self.versions.kept = kept;
+                    return self.store_kept().await;
+                }
+            }
+        }
+    }
+
+    /// Whether an earlier instance has kept a node, or it has changed while none ran.
+    pub(super) fn was_changed_by_others(&self, path: &str, stat: &Stat) -> bool {
+        stat.mzxid > self.checkpoint_zxid || self.versions.kept.contains(path)
+    }
+
+    fn acl_hash(&self, acl: &[Acl<'_>]) -> u64 {
+        self.hasher.hash_one(zooid_subtree::acl::format(acl))
+    }
+
+    /// Reads what earlier instances have kept, and when the last of them wrote. A link that is new or overwrites keeps nothing.
+    pub(super) async fn load_kept(&mut self) -> anyhow::Result<()> {
+        let stored = STANDARD.decode(self.load_record::<KeptRecord>(KEPT).await?.paths)?;
+        if self.stored.copies == 0 || !self.keeps_conflicts() {
+            self.versions.kept.is_changed = !stored.is_empty();
+            return Ok(());
+        }
+        self.versions.kept.hashes = stored.as_chunks().0.iter().copied().collect();
+        let stat = self.client.exists(&self.node).await?;
+        self.checkpoint_zxid = stat.map_or(i64::MAX, |stat| stat.mzxid);
+        Ok(())
+    }
+
+    /// Stores the kept nodes if they have changed. This must precede the checkpoint that passes their conflict.
+    pub(super) async fn store_kept(&mut self) -> anyhow::Result<()> {
+        if !std::mem::take(&mut self.versions.kept.is_changed) {
+            return Ok(());
+        }
+        // The late writes of an instance that has lost the lock look like another client's, but they change the state too.
+        let expected = self.next_version;
+        if self.in_flight.is_empty()
+            && !zooid_proto::version::matches(expected, self.read().await?.1)
+        {
+            return Err(SupersededError(self.node.clone()).into());
+        }
+        let kept = &self.versions.kept;
+        let bytes: Vec<u8> = kept
+            .hashes
+            .iter()
+            .take(MAX_STORED_PATHS)
+            .flatten()
+            .copied()
+            .collect();
+        self.store_record(
+            KEPT,
+            &KeptRecord {
+                paths: STANDARD.encode(bytes),
+            },
+        )
+        .await
+    }
+}
