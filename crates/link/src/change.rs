@@ -6,12 +6,20 @@ use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
 use zooid_client::{Acl, perms};
 use zooid_model::id::parse_id;
 use zooid_proto::Jute as _;
 use zooid_subtree::sequence::next_number;
 
 use crate::map::is_reserved;
+
+/// The hash that stands for null data, which differs from empty data.
+pub(crate) const NULL_HASH: [u8; 32] = [0; _];
+
+pub(crate) fn data_hash(data: Option<&[u8]>) -> [u8; 32] {
+    data.map_or(NULL_HASH, |data| Sha256::digest(data).into())
+}
 
 /// The kind of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Deserialize)]
@@ -148,7 +156,7 @@ impl Change {
     /// Replaces the data with its SHA-256, as a stream of hashes has it.
     #[must_use]
     pub fn hashed(self) -> Change {
-        let data = Some(crate::fingerprints::data_hash(self.data.as_deref()).to_vec());
+        let data = Some(data_hash(self.data.as_deref()).to_vec());
         Change { data, ..self }
     }
 

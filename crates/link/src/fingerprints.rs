@@ -11,7 +11,7 @@ use zooid_client::{Acl, Client, Stat};
 use zooid_proto::path::{name, parent};
 use zooid_subtree::{MAX_IN_FLIGHT, Node, ReadFields, read_nodes};
 
-use crate::change::{Change, Kind, NodeLifetime};
+use crate::change::{Change, Kind, NULL_HASH, NodeLifetime, data_hash};
 use crate::difference::{Difference, DifferenceKind, readable, walk};
 use crate::node::{ReplicaNodes, owner_path};
 use crate::options::TargetOptions;
@@ -20,13 +20,6 @@ use crate::progress::{Progress, REPORT_INTERVAL};
 
 /// A SHA-256.
 pub type Hash = [u8; 32];
-
-/// Stands for null data, which differs from empty data.
-pub(crate) const NULL_HASH: Hash = [0; _];
-
-pub(crate) fn data_hash(data: Option<&[u8]>) -> Hash {
-    data.map_or(NULL_HASH, |data| Sha256::digest(data).into())
-}
 
 /// Null data equals empty data at a root, as in a full sync.
 fn comparable(options: &TargetOptions, path: &str, hash: Hash) -> Hash {

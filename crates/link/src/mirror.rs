@@ -7,7 +7,7 @@
 //! - `translate`: changes to writes; `batch`: writes and their expected versions
 //! - `pipeline`: sending and recovery; `conflict`, `decision`: rejected multis
 //! - `acl_check`: keeps data out of nodes that an earlier conflict left with another ACL
-//! - `kept`: the conflicts that outlast a restart; `protection`: the subtree ACLs; `records`: stores both
+//! - `kept`, `kept_nodes`: the conflicts that outlast a restart; `protection`: the subtree ACLs; `records`: stores both
 //! - `full_sync`: makes the target equal to a scan of the source, which `staging` holds
 //! - [`compare`], [`digest`]: compare the target with a scan
 
@@ -19,6 +19,7 @@ mod decision;
 pub mod digest;
 mod full_sync;
 mod kept;
+mod kept_nodes;
 mod pipeline;
 mod protection;
 mod records;
@@ -45,18 +46,16 @@ use crate::node::Node;
 use crate::nodes::SourceNodeClient;
 use crate::options::TargetOptions;
 use crate::session::connect;
-use crate::session::{ensemble_id, has_transient_cause, link_path};
+use crate::session::{RULES, ensemble_id, has_transient_cause, link_path};
 use crate::status;
 use crate::trust::TrustedIdentities;
 use acl_check::UnverifiedAcls;
 use batch::{Batch, MAX_CACHED_NODES, WrittenVersions};
 use decision::ConflictKind;
 pub use full_sync::{MassDeletionError, SourceTree};
-pub(crate) use kept::KEPT;
 pub use kept::SourceContents;
 use pipeline::InFlightMulti;
 pub use protection::RULE_CHECK_INTERVAL;
-pub(crate) use protection::RULES;
 use protection::RuleState;
 
 /// Conflicts beyond this number are logged at exponentially growing intervals.

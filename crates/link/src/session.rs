@@ -14,6 +14,10 @@ use zooid_proto::reserved::{ID, LINKS};
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The permissions that change a node or its children.
 pub(crate) const MODIFY: i32 = perms::ALL & !perms::READ;
+/// The child of a link's node that lists the nodes which the link leaves to other clients.
+pub(crate) const KEPT: &str = "kept";
+/// The child of a link's node that lists the subtree ACLs which the link has installed.
+pub(crate) const RULES: &str = "rules";
 /// A standby instance takes over this long after the active one was killed.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 

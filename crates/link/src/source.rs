@@ -12,11 +12,10 @@ use zooid_model::link::{cursor_text, cursor_zxid};
 use zooid_proto::path::parent;
 use zooid_proto::reserved::{LINKS, POLICY, is_policy};
 
-use crate::change::{Change, DecodedChange, Kind, Metadata};
+use crate::change::{Change, DecodedChange, Kind, Metadata, NULL_HASH};
 use crate::counters::SourceCounters;
 use crate::coverage::{ScanCompletenessCheck, SourceCoverage};
 use crate::events::Event;
-use crate::fingerprints::NULL_HASH;
 use crate::map::{PathMap, is_reserved, is_within};
 use crate::nodes::SourceNodeClient;
 use crate::stream::{SourceEndpoints, Stream, StreamOptions, StreamUpdate};

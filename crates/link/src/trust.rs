@@ -9,8 +9,7 @@ use zooid_model::link::LOCK;
 use zooid_proto::reserved::{ID, LINKS, ROOT};
 
 use crate::location::SOURCE;
-use crate::mirror::{KEPT, RULES};
-use crate::session::{MODIFY, create_link_node, link_path};
+use crate::session::{KEPT, MODIFY, RULES, create_link_node, link_path};
 
 /// The prefix of the temporary node that reveals a session's identities.
 const PROBE: &str = "probe-";

@@ -9,7 +9,7 @@
 //! Every copy, also that of a restore or a link, takes its subtree ACLs from [`protection`]. A one-off copy asks
 //! [`Preflight`] what the target would reject.
 //!
-//! The operations [`copy`], [`delete`], [`diff`], [`export`], [`outline`] and [`usage`] are built on
+//! The operations [`copy`], [`delete`], [`diff`], [`Exporter`], [`outline`] and [`usage`] are built on
 //! them. An operation reports progress and per-node problems through a [`ProgressTracker`] and continues;
 //! it returns an [`OperationError`] only if it cannot continue.
 
@@ -20,6 +20,7 @@ pub mod delete;
 pub mod diff;
 pub mod display;
 pub mod export;
+mod exporter;
 pub mod filter;
 pub mod outline;
 pub mod path;
@@ -38,6 +39,7 @@ mod write;
 
 pub use create::{create_mode, create_with_parents, ensure_path};
 pub use delete::delete_all;
+pub use exporter::Exporter;
 pub use preflight::{ChildWrites, Preflight};
 pub use read::{
     MAX_IN_FLIGHT, Node, NodeReadResult, ReadFields, UnreadableNode, last_zxid, read_node,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use zooid_client::{Acl, CreateMode, Op};
 
-use super::kept::KeptNodes;
+use super::kept_nodes::KeptNodes;
 use crate::change::NodeLifetime;
 use crate::node::Node;
 use crate::session::rejected_set;

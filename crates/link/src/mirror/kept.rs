@@ -4,62 +4,32 @@
 //! another client's if it is in the stored set, if it is newer than the checkpoint, or if it differs from a source node
 //! that is not.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::hash::BuildHasher as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use zooid_client::{Acl, Stat};
 
 use super::batch::Expected;
+use super::kept_nodes::{KeptNodes, PathHash, short_hash};
 use super::{SupersededError, Target};
 use crate::change::{Change, Kind};
 use crate::difference::walk;
 use crate::node::ReplicaNodes;
 use crate::options::ConflictPolicy;
 use crate::progress::ProgressLog;
-use crate::session::has_transient_cause;
+use crate::session::{KEPT, has_transient_cause};
 
-/// The child of a link's node that holds its [`KeptNodes`].
-pub(crate) const KEPT: &str = "kept";
 /// The number of paths that are stored, which fits one request. Only the comparison with the source finds any others.
 const MAX_STORED_PATHS: usize = 40_000;
-
-type PathHash = [u8; 8];
-
-/// The nodes that the link leaves to other clients. The state is world-readable, so it has hashes instead of paths.
-#[derive(Debug, Default)]
-pub(crate) struct KeptNodes {
-    hashes: BTreeSet<PathHash>,
-    is_changed: bool,
-}
 
 /// The stored form of [`KeptNodes`].
 #[derive(Default, Serialize, Deserialize)]
 struct KeptRecord {
     /// The concatenated hashes, in Base64.
     paths: String,
-}
-
-fn short_hash(bytes: &[u8]) -> PathHash {
-    *Sha256::digest(bytes)
-        .first_chunk()
-        .expect("a SHA-256 has 32 bytes")
-}
-
-impl KeptNodes {
-    pub(super) fn contains(&self, path: &str) -> bool {
-        !self.hashes.is_empty() && self.hashes.contains(&short_hash(path.as_bytes()))
-    }
-
-    pub(super) fn set(&mut self, path: &str, is_kept: bool) {
-        self.is_changed |= match is_kept {
-            true => self.hashes.insert(short_hash(path.as_bytes())),
-            false => !self.hashes.is_empty() && self.hashes.remove(&short_hash(path.as_bytes())),
-        };
-    }
 }
 
 /// The source's nodes, for [`Target::find_conflicts`].

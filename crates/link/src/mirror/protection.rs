@@ -11,13 +11,11 @@ use zooid_subtree::protection::{Exposure, Installation, RuleChange, Rules};
 
 use super::Target;
 use crate::map::is_within;
-use crate::session::has_transient_cause;
+use crate::session::{RULES, has_transient_cause};
 use crate::subtree_acls::{SourceRules, wanted_rules};
 
 /// The interval at which a link compares the rules, even without a sign that they have changed.
 pub const RULE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The child of a link's node that holds its [`InstalledRules`].
-pub(crate) const RULES: &str = "rules";
 
 /// By target path, the fingerprints of the ACLs that the link may have installed there. It records a new one before it
 /// installs that. A rule with any other ACL is the operator's.

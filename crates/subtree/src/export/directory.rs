@@ -15,7 +15,7 @@ const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 
 /// An export that replaces the contents of a directory once it is complete.
-pub(super) struct DirectoryWriter {
+pub(crate) struct DirectoryWriter {
     root: PathBuf,
     staging: PathBuf,
     has_created_root: bool,
@@ -23,7 +23,7 @@ pub(super) struct DirectoryWriter {
 
 impl DirectoryWriter {
     /// Refuses a directory with other files than an export's, because [`DirectoryWriter::commit`] would delete them.
-    pub(super) fn create(root: &Path) -> io::Result<DirectoryWriter> {
+    pub(crate) fn create(root: &Path) -> io::Result<DirectoryWriter> {
         let has_created_root = match DirBuilder::new().mode(DIRECTORY_MODE).create(root) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => false,
             created => created.map(|()| true)?,
@@ -45,7 +45,7 @@ impl DirectoryWriter {
 
     /// Replaces the earlier export. The closing marker goes first and returns last, so an interruption leaves an
     /// incomplete export.
-    pub(super) fn commit(self) -> io::Result<()> {
+    pub(crate) fn commit(self) -> io::Result<()> {
         remove(&self.root.join(END))?;
         let publish = |name: &Path| fs::rename(self.staging.join(name), self.root.join(name));
         publish(FORMAT_FILE.as_ref())?;

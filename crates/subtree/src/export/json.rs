@@ -60,7 +60,7 @@ struct Record {
 }
 
 /// The last line of a complete export.
-pub(super) const CLOSING_LINE: &str = r#"{"end":true}"#;
+pub(crate) const CLOSING_LINE: &str = r#"{"end":true}"#;
 
 /// Distinguishes `null` from an absent key.
 fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Option<String>>, D::Error> {
@@ -114,7 +114,7 @@ impl Record {
 }
 
 /// Formats an entry of the subtree at `root` as one line, without a newline.
-pub(super) fn format(entry: &Entry, root: &str) -> String {
+pub(crate) fn format(entry: &Entry, root: &str) -> String {
     let format = |acl: &Vec<Acl<'_>>| acl.iter().map(acl::format_entry).collect();
     let is_root = entry.path.is_empty();
     let mut record = Record {

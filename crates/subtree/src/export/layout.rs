@@ -27,7 +27,7 @@ const NEXT_SEQUENCE: &str = "@next_sequence";
 /// The root's files for the [`Markers`].
 pub(super) const FORMAT_FILE: &str = "@format";
 const UNTYPED: &str = "@untyped";
-pub(super) const END: &str = "@end";
+pub(crate) const END: &str = "@end";
 pub(super) const GIT: &str = ".git";
 
 /// The maximum size of a field's file, other than `@data`.
@@ -36,12 +36,12 @@ const MAX_METADATA_BYTES: u64 = 8 << 20;
 const SEPARATOR: &str = "\0";
 
 /// Stores files by their relative paths. The path of a directory ends with a slash.
-pub(super) trait FileSink {
+pub(crate) trait FileSink {
     fn append(&mut self, path: &str, content: &[u8]) -> io::Result<()>;
 }
 
 /// Stores the files of one node. Its parent must have been stored.
-pub(super) fn write_node(
+pub(crate) fn write_node(
     sink: &mut impl FileSink,
     entry: &Entry,
     has_children: bool,

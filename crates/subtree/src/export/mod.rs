@@ -1,29 +1,17 @@
-//! Writes subtrees to files, and reads such files.
+//! The formats of an export, and their readers.
 
 mod archive;
-mod directory;
+pub(crate) mod directory;
 mod entry;
 mod file;
-mod json;
-mod layout;
+pub(crate) mod json;
+pub(crate) mod layout;
 #[cfg(test)]
 mod tests;
 
-use std::io::Write;
-use std::path::Path;
-
-use flate2::Compression;
-use flate2::write::GzEncoder;
-use zooid_client::Client;
-
-use crate::path::is_within;
-use crate::source::{Item, Source};
-use crate::tracker::{OperationError, Problem, ProgressTracker};
-use crate::walk::Walker;
-use directory::DirectoryWriter;
+use crate::tracker::OperationError;
 pub use entry::Entry;
 pub use file::ExportFile;
-use layout::FileSink;
 
 /// File name extensions that promise a format which is not supported.
 const UNSUPPORTED_EXTENSIONS: [&str; 12] = [
@@ -58,131 +46,5 @@ impl Format {
                 gzip: stem != lower || extension == "tgz",
             }),
         }
-    }
-}
-
-/// Writes a live subtree. Unreadable nodes are omitted and reported, and masked ACLs are written and reported. Only an
-/// export without such problems gets the closing marker.
-pub struct Exporter<'a> {
-    source: Source,
-    root: &'a str,
-    tracker: &'a mut ProgressTracker,
-    /// The number of nodes that were written.
-    pub nodes: u64,
-    /// Whether the server has hidden the type of a node.
-    pub is_untyped: bool,
-}
-
-impl<'a> Exporter<'a> {
-    /// Reads the subtree ACLs of the subtree at `root`.
-    ///
-    /// # Errors
-    /// The request fails.
-    pub async fn new(
-        client: &Client,
-        root: &'a str,
-        tracker: &'a mut ProgressTracker,
-    ) -> Result<Exporter<'a>, OperationError> {
-        let mut source = Source::live(Walker::new(client, root), root);
-        source.read_rules(client).await?;
-        Ok(Exporter {
-            source,
-            root,
-            tracker,
-            nodes: 0,
-            is_untyped: false,
-        })
-    }
-
-    /// Whether no node has had a problem.
-    pub fn is_complete(&self) -> bool {
-        self.tracker.summary.failed == 0
-    }
-
-    /// Writes the subtree to a stream.
-    ///
-    /// # Errors
-    /// The walk or the output fails, or too many nodes have a problem.
-    pub async fn write(
-        &mut self,
-        format: Format,
-        output: &mut (impl Write + Send),
-    ) -> Result<(), OperationError> {
-        if !format.gzip {
-            return self.write_uncompressed(format, output).await;
-        }
-        let mut encoder = GzEncoder::new(output, Compression::default());
-        self.write_uncompressed(format, &mut encoder).await?;
-        encoder.finish()?;
-        Ok(())
-    }
-
-    /// Writes the subtree to a directory, which stays as it is unless the export is complete.
-    ///
-    /// # Errors
-    /// As [`Exporter::write`], or the directory has files that are not from an export.
-    pub async fn write_directory(&mut self, path: &Path) -> Result<(), OperationError> {
-        let mut directory = DirectoryWriter::create(path)?;
-        self.write_files(&mut directory).await?;
-        if self.is_complete() {
-            directory.commit()?;
-        }
-        Ok(())
-    }
-
-    async fn write_uncompressed(
-        &mut self,
-        format: Format,
-        output: &mut (impl Write + Send),
-    ) -> Result<(), OperationError> {
-        if format.tar {
-            let mut archive = tar::Builder::new(output);
-            self.write_files(&mut archive).await?;
-            return Ok(archive.finish()?);
-        }
-        while let Some(entry) = self.next_entry().await? {
-            writeln!(output, "{}", json::format(&entry, self.root))?;
-        }
-        if self.is_complete() {
-            writeln!(output, "{}", json::CLOSING_LINE)?;
-        }
-        Ok(())
-    }
-
-    async fn write_files(
-        &mut self,
-        sink: &mut (impl FileSink + Send),
-    ) -> Result<(), OperationError> {
-        let mut next = self.next_entry().await?;
-        while let Some(entry) = next {
-            // A node is stored as a directory if the next node is its child.
-            next = self.next_entry().await?;
-            let has_children =
-                (next.as_ref()).is_some_and(|next| is_within(&next.path, &entry.path));
-            layout::write_node(sink, &entry, has_children)?;
-        }
-        if self.is_complete() {
-            sink.append(layout::END, b"")?;
-        }
-        Ok(())
-    }
-
-    async fn next_entry(&mut self) -> Result<Option<Entry>, OperationError> {
-        while let Some(item) = self.source.next(self.tracker).await? {
-            self.tracker.progress();
-            let Item::Entry(mut entry, children) = item else {
-                continue;
-            };
-            // Omitting the default keeps a parent's line unchanged when a child is added.
-            entry.next_sequence.take_if(|next| *next <= children);
-            if let Some(user) = entry.masked_user() {
-                let path = self.source.display_path(&entry.path);
-                self.tracker.problem(Problem::MaskedAcl { path, user })?;
-            }
-            self.nodes += 1;
-            self.is_untyped |= entry.mode.is_none();
-            return Ok(Some(entry));
-        }
-        Ok(None)
     }
 }

@@ -1,6 +1,8 @@
-use std::io::Cursor;
+use std::io::{Cursor, Write as _};
 use std::time::Duration;
 
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use zooid_client::{Acl, CreateMode};
 use zooid_proto::Jute as _;
 

@@ -8,9 +8,9 @@ use std::path::Path;
 use similar::TextDiff;
 use zooid_store::AtomicFile;
 use zooid_subtree::diff::{Diff, Difference};
-use zooid_subtree::export::{Entry, Exporter, Format};
+use zooid_subtree::export::{Entry, Format};
 use zooid_subtree::path::absolute;
-use zooid_subtree::{OperationError, Source, Walker, acl};
+use zooid_subtree::{Exporter, OperationError, Source, Walker, acl};
 
 use super::{argument_count_error, check_problems, open_export};
 use crate::client::shell::args::Args;
