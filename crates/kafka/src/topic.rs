@@ -259,7 +259,7 @@ pub(crate) async fn tails(
         let mut found: HashMap<i32, Vec<TailMessage>> = HashMap::new();
         read(kafka, topic, &parts, |partition, _, message| {
             found.entry(partition).or_default().push(match message {
-                Message::Checkpoint(mark) => TailMessage::Checkpoint(mark),
+                Message::Checkpoint(mark) => TailMessage::Checkpoint(Box::new(mark)),
                 Message::Change(message) if message.is_state => TailMessage::State,
                 Message::Change(message) => TailMessage::Change(message.position),
             });
@@ -285,7 +285,7 @@ pub(crate) async fn tails(
 
 #[derive(Debug, Clone)]
 enum TailMessage {
-    Checkpoint(Checkpoint),
+    Checkpoint(Box<Checkpoint>),
     State,
     Change(Position),
 }
@@ -296,7 +296,7 @@ fn end(entries: Vec<TailMessage>, is_all: bool) -> Option<PartitionTail> {
         .iter()
         .rposition(|entries| matches!(entries, TailMessage::Checkpoint(_)));
     let checkpoint = match last.map(|at| &entries[at]) {
-        Some(TailMessage::Checkpoint(mark)) => Some(mark.clone()),
+        Some(TailMessage::Checkpoint(mark)) => Some(Checkpoint::clone(mark)),
         _ if is_all => None,
         _ => return None,
     };
@@ -383,13 +383,13 @@ mod tests {
     use super::*;
 
     fn mark(place: i64, ahead: bool) -> TailMessage {
-        TailMessage::Checkpoint(Checkpoint {
+        TailMessage::Checkpoint(Box::new(Checkpoint {
             zxid: place,
             tree: 1,
             prefixes: vec!["/".to_owned()],
             ahead,
             ..Checkpoint::default()
-        })
+        }))
     }
 
     fn change(zxid: i64) -> TailMessage {
@@ -446,11 +446,11 @@ mod tests {
         assert!(is_stale(late.clone()));
         let mut tree = late;
         tree.push(TailMessage::State);
-        tree.push(TailMessage::Checkpoint(Checkpoint {
+        tree.push(TailMessage::Checkpoint(Box::new(Checkpoint {
             zxid: 6,
             tree: 2,
             ..Checkpoint::default()
-        }));
+        })));
         assert!(!is_stale(tree));
     }
 
