@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use zooid_client::Client;
-use zooid_client::internal::is_administrator;
+use zooid_client::internal::{is_administrator, server_path};
 use zooid_proto::rule_list::RULE_LIST;
 use zooid_subtree::protection::Rules;
 
@@ -57,13 +57,13 @@ pub async fn check_rules(
         Ok(rules) => rules,
         Err(reason) => return Ok(vec![RuleWarning::unknown_source(&reason)]),
     };
-    let target = timeout(READ_TIMEOUT, read_target(target)).await;
-    let target = target.unwrap_or_else(|_| Err("no member responds".to_owned()));
-    Ok(compare(
-        &source,
-        target.as_ref().map_err(|it| &**it),
-        &options,
-    ))
+    let found = timeout(READ_TIMEOUT, read_target(target)).await;
+    let found = found.unwrap_or_else(|_| Err("no member responds".to_owned()));
+    let mut warnings = compare(&source, found.as_ref().map_err(|it| &**it), &options);
+    for copy in warnings.iter_mut().filter_map(|it| it.copy.as_mut()) {
+        copy.path = server_path(target, &copy.path);
+    }
+    Ok(warnings)
 }
 
 impl SourceNodeClient {
@@ -106,7 +106,7 @@ async fn read_target(target: &Client) -> Result<TargetRules, String> {
     // Apache ZooKeeper before 3.7 would close the connection, so this comes second.
     let identities = target.who_am_i().await.map_err(|error| error.to_string())?;
     Ok(TargetRules {
-        rules,
+        rules: rules.mapped(&server_path(target, "/"), "/"),
         is_exempt: is_administrator(target) || identities.iter().any(|id| id.scheme == "super"),
         identities,
     })

@@ -155,3 +155,24 @@ def test_a_running_link_to_java_continues_and_fails_its_verification(folder):
         done = run(link, "verify")
         assert done.returncode == 1 and "the target's are unknown" in done.stderr, done.stderr
         link.kill()
+
+
+class ChrootedLink(Link):
+    def ends(self):
+        return [f"{word}/site" if word == self.target.connect_string else word for word in super().ends()]
+
+
+def test_a_rule_follows_the_chroot_of_the_target(folder):
+    with standalone("z", f"{folder}/a") as source, standalone("z", f"{folder}/b") as target:
+        superuser(source).create("/app")
+        superuser(target).create("/site")
+        set_rule(source, "/app", "ip:10.0.0.1:r")
+        link = ChrootedLink("one", source, target, ["/app=/copy"], folder)
+        eventually(lambda: "full sync complete" in link.log(), link.log_tail)
+        assert rules(target) == [["/site/copy", "ip:10.0.0.1:r"]]
+        assert run(link, "verify").stderr == ""
+        set_rule(target, "/copy", "ip:10.0.0.1:r")
+        set_rule(target, "/site/copy", "world:anyone:r")
+        done = run(link, "verify")
+        assert done.returncode == 1 and f"set /site/copy ip:10.0.0.1:r --server {target.connect_string}\n" in done.stderr, done.stderr
+        link.kill()

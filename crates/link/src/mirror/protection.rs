@@ -7,6 +7,8 @@ use anyhow::bail;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use zooid_client::Acl;
+use zooid_client::internal::server_path;
+use zooid_subtree::path::{absolute, relative};
 use zooid_subtree::protection::{Exposure, Installation, RuleChange, Rules};
 
 use super::Target;
@@ -17,7 +19,7 @@ use crate::subtree_acls::{SourceRules, wanted_rules};
 /// The interval at which a link compares the rules, even without a sign that they have changed.
 pub const RULE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// By target path, the fingerprints of the ACLs that the link may have installed there. It records a new one before it
+/// By the path in the target server, the fingerprints of the ACLs that the link may have installed there. It records a new one before it
 /// installs that. A rule with any other ACL is the operator's.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct InstalledRules {
@@ -85,7 +87,9 @@ impl Target {
     }
 
     fn has_copied(&self, path: &str) -> bool {
-        self.stored.copies > 0 && self.next.theirs.keys().any(|root| is_within(path, root))
+        let mut roots = self.next.theirs.keys();
+        self.stored.copies > 0
+            && roots.any(|root| is_within(path, &server_path(&self.client, root)))
     }
 
     async fn try_protect(
@@ -93,9 +97,11 @@ impl Target {
         source: &SourceRules,
         is_current: bool,
     ) -> anyhow::Result<Option<Exposure>> {
+        // Rules ignore the session's chroot, so all paths below include it.
+        let chroot = server_path(&self.client, "/");
         let wanted = source
             .as_ref()
-            .map(|rules| wanted_rules(rules, &self.options));
+            .map(|rules| wanted_rules(rules, &self.options).mapped("/", &chroot));
         if wanted.as_ref().is_ok_and(Rules::is_empty) && self.rules.stored.installed.is_empty() {
             return Ok(None);
         }
@@ -104,6 +110,7 @@ impl Target {
             Ok(wanted) => wanted,
             Err(reason) => {
                 let roots = self.options.map.target_roots().into_iter();
+                let roots = roots.map(|root| server_path(&self.client, &root));
                 let open =
                     roots.filter(|root| !target.as_ref().is_some_and(|it| it.restricts(root)));
                 let open = open.min_by_key(|root| self.has_copied(root));
@@ -128,7 +135,10 @@ impl Target {
             Installation::plan(&self.client, &wanted, target.as_ref(), is_own).await?;
         // The rules of a subtree that has left the map still protect its last copy.
         let is_obsolete = |path: &String| {
-            is_current && !wanted.0.contains_key(path) && self.options.map.from(path).is_some()
+            let local = relative(path, &chroot).map(|rest| absolute("/", rest));
+            is_current
+                && !wanted.0.contains_key(path)
+                && local.is_some_and(|it| self.options.map.from(&it).is_some())
         };
         let obsolete: BTreeSet<String> = own
             .keys()

@@ -12,7 +12,7 @@ use zooid_subtree::protection::Rules;
 use crate::acls::AclPolicy;
 use crate::options::TargetOptions;
 
-/// The target's rules, and the session that has read them.
+/// The target's rules within the chroot, and the session that has read them.
 #[derive(Debug)]
 pub(super) struct TargetRules {
     pub rules: Rules,
@@ -35,7 +35,7 @@ pub struct RuleWarning {
 /// The arguments with which `zooid subtree-acl set` copies a rule to the target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuleCopy {
-    /// The path in the target.
+    /// The path in the target, with the chroot.
     pub path: String,
     /// The ACL, after the link's `--acl` mapping.
     pub acl: String,

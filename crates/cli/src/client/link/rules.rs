@@ -1,6 +1,7 @@
 //! Presents the source's subtree ACLs that the target of a link lacks.
 
 use zooid_client::Client;
+use zooid_client::internal::split_chroot;
 use zooid_link::{RuleCopy, RuleWarning, SourceEndpoints, check_rules};
 use zooid_model::terminal::escape;
 use zooid_ops::shell::quote;
@@ -46,7 +47,7 @@ fn command(copy: &RuleCopy, args: &TargetArgs) -> String {
         Some(config) => vec![("--config", Some(&**config))],
         None => vec![
             ("--context", args.session.context_flag()),
-            ("--server", args.to.as_deref()),
+            ("--server", args.to.as_deref().map(|to| split_chroot(to).0)),
         ],
     };
     let (path, acl) = (quote(&copy.path), quote(&copy.acl));
