@@ -200,9 +200,9 @@ impl KafkaImporter<'_> {
                 () = stop.requested() => return Ok(()),
             };
             let mut rules = TopicRules::of(&states);
-            target.protect(&rules.merged(), false).await?;
             let merge = match cursor.take().and_then(|cursor| resume(&cursor, &states)) {
                 Some(merge) => {
+                    target.protect(&rules.merged(), false).await?;
                     if target.keeps_conflicts() {
                         tokio::select! {
                             found = self.find_conflicts(&states, merge.last_zxid(), target) => found?,
@@ -327,6 +327,7 @@ impl KafkaImporter<'_> {
             target.stage(&mut staged, node)?;
         }
         let unreadable = states.iter().map(|state| state.checkpoint.unreadable).sum();
+        staged.rules = Some(TopicRules::of(states).merged());
         staged.has_unknown_gaps = unreadable > 0;
         // Each topic is rewritten separately after a restore of the source.
         staged.may_be_older = states.iter().any(|TopicState { checkpoint, .. }| {

@@ -20,6 +20,7 @@ use crate::nodes::SourceNodeClient;
 use crate::session::renew_target_session;
 use crate::source::{ChangeBatch, Source, SourceItem};
 use crate::stream::{SourceEndpoints, StreamEndReason, without_api_advice};
+use crate::subtree_acls::SourceRules;
 use crate::supervisor::{CHECKPOINT_INTERVAL, LinkExitReason, Shutdown, Supervisor};
 
 /// The interval at which metrics are updated and sequence counters are raised.
@@ -146,21 +147,13 @@ impl DirectLink<'_> {
         target.find_conflicts(contents).await
     }
 
-    /// Installs the source's subtree ACLs, if they may have changed. Returns `false` after a shutdown.
-    async fn protect(
-        &self,
-        target: &mut Target,
-        source: &mut Source,
-        stop: &Shutdown,
-    ) -> anyhow::Result<bool> {
-        if source.take_policy_change() {
-            let rules = tokio::select! {
-                rules = self.nodes.await_rules(source.member(), self.members.servers.len()) => rules,
-                () = stop.requested() => return Ok(false),
-            };
-            target.protect(&rules, false).await?;
+    /// Reads the source's subtree ACLs, if they may have changed.
+    async fn changed_rules(&self, source: &mut Source) -> Option<SourceRules> {
+        if !source.take_policy_change() {
+            return None;
         }
-        Ok(true)
+        let members = self.members.servers.len();
+        Some(self.nodes.await_rules(source.member(), members).await)
     }
 
     /// Replicates from `cursor`, or from a full sync without one. Returns the reason why a full sync
@@ -210,16 +203,22 @@ impl DirectLink<'_> {
                         if !source.audit_scan(&self.nodes).await? {
                             return Ok(Some("the source member failed after its scan".to_owned()));
                         }
-                        if !self.protect(target, &mut source, stop).await? {
-                            return Ok(None);
-                        }
+                        tree.rules = tokio::select! {
+                            rules = self.changed_rules(&mut source) => rules,
+                            () = stop.requested() => return Ok(None),
+                        };
                         let tree = std::mem::take(&mut tree);
                         self.full_sync(target, &mut source, tree, cursor, until).await?;
                         (is_scanning, *may_lag) = (false, true);
                     }
                     Ok(SourceItem::Batches(batches)) => {
-                        if !self.protect(target, &mut source, stop).await? {
-                            return target.flush().await.map(|()| None);
+                        let rules = tokio::select! {
+                            biased;
+                            rules = self.changed_rules(&mut source) => rules,
+                            () = stop.requested() => return target.flush().await.map(|()| None),
+                        };
+                        if let Some(rules) = rules {
+                            target.protect(&rules, false).await?;
                         }
                         apply(target, &source, batches, &mut idle_cursor, &mut lag).await?;
                         if source.coverage().needs_full_sync() {

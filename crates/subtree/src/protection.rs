@@ -14,7 +14,7 @@ use zooid_proto::rule_list::{RULE_LIST, RuleList};
 use zooid_proto::{Jute as _, Reader};
 
 use crate::acl::{self, is_granted_to_anyone};
-use crate::path::{absolute, ancestors, relative};
+use crate::path::{absolute, ancestors, is_within, relative};
 
 type Entries = Vec<Acl<'static>>;
 
@@ -228,6 +228,26 @@ impl Installation {
         installation.changes.clear();
         installation.expose(&first, reason.to_owned());
         Ok(installation)
+    }
+
+    /// Drops the changes if a new rule would lock clients out of one of `others`, the target's nodes that stay and are no
+    /// part of the copy.
+    pub fn spare(&mut self, others: impl IntoIterator<Item = String>) {
+        let new = self.changes.iter().filter(|it| it.old.is_none());
+        let new: Vec<&String> = new.map(|it| &it.path).collect();
+        let covering = |other: String| {
+            Some((
+                (*new.iter().find(|rule| is_within(&other, rule))?).clone(),
+                other,
+            ))
+        };
+        if let Some((path, other)) = others.into_iter().find_map(covering) {
+            self.changes.clear();
+            self.expose(
+                &path,
+                format!("the rule would also apply to {other}, which is no part of the copy. Copy to another path, or run `zooid subtree-acl set` there"),
+            );
+        }
     }
 
     /// Makes the changes.

@@ -176,3 +176,16 @@ def test_a_rule_follows_the_chroot_of_the_target(folder):
         done = run(link, "verify")
         assert done.returncode == 1 and f"set /site/copy ip:10.0.0.1:r --server {target.connect_string}\n" in done.stderr, done.stderr
         link.kill()
+
+
+@pytest.mark.parametrize(("conflicts", "reason"), [("refuse", "would also apply to /copy/"), ("overwrite", "--allow-deletes 12")])
+def test_a_new_link_locks_no_client_out_of_other_nodes(folder, conflicts, reason):
+    with standalone("z", f"{folder}/a") as source, standalone("z", f"{folder}/b") as target:
+        superuser(source).create("/app")
+        set_rule(source, "/app", "ip:10.0.0.1:r")
+        there = superuser(target)
+        for path in "/copy", *(f"/copy/{number}" for number in range(12)):
+            there.create(path)
+        link = Link("one", source, target, ["/app=/copy"], folder, "--conflicts", conflicts)
+        assert exits(link) == 1 and reason in link.log(), link.log()
+        assert rules(target) == []

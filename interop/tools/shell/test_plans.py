@@ -143,3 +143,17 @@ def test_cp_and_mv_keep_a_subtree_protected(server, folder):
     succeeds(top, "cp", "-r", "--accept-target-access", "/app", "/open")
     protect("/moved")
     succeeds(top, "mv", "-r", "/app", "/moved")
+
+
+@zooid_only
+def test_an_import_locks_no_client_out_of_other_nodes(server, folder):
+    top = Lab(server, folder)
+    plant(top, "/shared", "/shared/other")
+    file = Path(folder, "private.json")
+    file.write_text('{"path":"/shared","subtree_acl":["ip:192.0.2.1:r"]}{"path":"/shared/secret"}')
+    token = f"{folder}/ops.token"
+    subprocess.run([top.words()[0], "admin", "add", "ops", "--output", token, "--data-dir", server.data], check=True, capture_output=True)
+    refused(top, "would also apply to /shared/other", "--admin-file", token, "import", str(file))
+    assert listed(top, "/shared") == ["/shared", "/shared/other"]
+    succeeds(top, "--admin-file", token, "import", "--delete", str(file))
+    refused(top, "Insufficient permission", "get", "/shared/secret")

@@ -27,6 +27,7 @@ use crate::node::{ReplicaNodes, owner_path};
 use crate::options::ConflictPolicy;
 use crate::progress::ProgressLog;
 use crate::session::{create_protected, delete_if_present, has_transient_cause, is_transient};
+use crate::subtree_acls::SourceRules;
 
 /// The child of a link's node that exists from the first write of a rollback to its last. The first write replaces the
 /// checkpoint, which was the only other evidence that the target may be newer than the source.
@@ -60,6 +61,8 @@ pub struct SourceTree {
     pub has_unknown_gaps: bool,
     /// Set if the source may lack changes that the target has received from it; see [`Target::may_be_newer_than`].
     pub may_be_older: bool,
+    /// The source's subtree ACLs, if they may have changed. They are installed once the sync has passed its checks.
+    pub rules: Option<SourceRules>,
     nodes: StagedNodes,
     last_modified: i64,
     progress: ProgressLog,
@@ -137,7 +140,7 @@ impl Target {
     /// may already reflect changes up to the zxid `until`, so replaying those causes no conflicts.
     ///
     /// # Errors
-    /// A [`MassDeletionError`], and those of [`Target::apply`].
+    /// A [`MassDeletionError`], and those of [`Target::protect`] and [`Target::apply`].
     pub async fn finish_full_sync(
         &mut self,
         mut tree: SourceTree,
@@ -161,6 +164,11 @@ impl Target {
         let is_rollback = tree.may_be_older || self.has_unfinished_rollback().await?;
         let uses_consent = is_rollback && self.check_rollback(&differences)?;
         self.check_deletes(&differences, total)?;
+        if let Some(rules) = &tree.rules {
+            let others = foreign.iter().filter(|it| it.what == DifferenceKind::Extra);
+            let others: Vec<&str> = others.map(|it| &*it.path).collect();
+            self.protect_sparing(rules, false, &others).await?;
+        }
         if is_rollback {
             self.set_rollback_marker(true).await?;
         }

@@ -62,11 +62,21 @@ impl Target {
     /// # Errors
     /// A subtree that the link has not copied yet would be open to anyone. For any other, that is logged.
     pub async fn protect(&mut self, source: &SourceRules, is_current: bool) -> anyhow::Result<()> {
+        self.protect_sparing(source, is_current, &[]).await
+    }
+
+    /// Like [`Target::protect`], before a full sync that leaves the nodes `others` to other clients.
+    pub(super) async fn protect_sparing(
+        &mut self,
+        source: &SourceRules,
+        is_current: bool,
+        others: &[&str],
+    ) -> anyhow::Result<()> {
         if self.options.ignores_rules() {
             return Ok(());
         }
         let exposure = loop {
-            match self.try_protect(source, is_current).await {
+            match self.try_protect(source, is_current, others).await {
                 Err(error) if has_transient_cause(&error) => _ = self.read().await?,
                 result => break result?,
             }
@@ -96,6 +106,7 @@ impl Target {
         &mut self,
         source: &SourceRules,
         is_current: bool,
+        others: &[&str],
     ) -> anyhow::Result<Option<Exposure>> {
         // Rules ignore the session's chroot, so all paths below include it.
         let chroot = server_path(&self.client, "/");
@@ -133,6 +144,14 @@ impl Target {
         let is_own = |path: &str| own.keys().any(|it| *it == path);
         let mut installation =
             Installation::plan(&self.client, &wanted, target.as_ref(), is_own).await?;
+        let others = others.iter().map(|path| server_path(&self.client, path));
+        installation.spare(others.filter(|path| !self.has_copied(path)));
+        if let Some(refusal) = installation
+            .exposure
+            .take_if(|it| !self.has_copied(&it.path))
+        {
+            return Ok(Some(refusal));
+        }
         // The rules of a subtree that has left the map still protect its last copy.
         let is_obsolete = |path: &String| {
             let local = relative(path, &chroot).map(|rest| absolute("/", rest));

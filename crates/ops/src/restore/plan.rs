@@ -33,6 +33,8 @@ pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     /// Number of live nodes in the scope, without quota nodes.
     pub(super) live_nodes: u64,
+    /// The topmost live nodes that `--keep-new` keeps.
+    pub(super) kept: Vec<String>,
 }
 
 impl Plan {
@@ -117,7 +119,8 @@ impl Planner<'_, '_> {
                 self.plan.live_nodes += u64::from(visit.is_some() && !is_within(&path, QUOTA));
                 match visit {
                     Some(_) if self.keep_new && self.tree.get(&path).is_none() => {
-                        self.skip(&path, SkipReason::KeepNew)
+                        self.skip(&path, SkipReason::KeepNew);
+                        self.plan.kept.push(path);
                     }
                     Some(NodeReadResult::Node(live)) => self.compare(live),
                     Some(NodeReadResult::Unreadable(_)) => {

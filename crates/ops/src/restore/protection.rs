@@ -53,7 +53,8 @@ pub(super) async fn plan_rules(
     if !is_exposed {
         return Ok(Installation::default());
     }
-    let installation = Installation::plan(client, &wanted, live.as_ref(), |_| false).await?;
+    let mut installation = Installation::plan(client, &wanted, live.as_ref(), |_| false).await?;
+    installation.spare(plan.kept.iter().map(|path| server_path(client, path)));
     match installation.exposure {
         Some(exposure) => Err(OperationError::from(exposure).into()),
         None => Ok(installation),

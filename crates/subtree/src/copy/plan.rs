@@ -108,17 +108,18 @@ impl CopyPlan {
         if tracker.summary.failed > 0 {
             return Err(OperationError::Inexact(tracker.summary.failed));
         }
-        let installation = checks.installation(is_file).await?;
-        let rules = installation.changes.iter().filter(|_| options.is_dry_run);
-        changes.splice(
-            ..0,
-            rules.map(|it| (PlannedChange::Protect, it.path.clone())),
-        );
         let (report, counters) = (comparison.report, comparison.into_counters());
         let extra = match source.as_file().filter(|_| has_destination) {
             Some(file) => plan_deletes(client, to, file, options, &mut changes).await?,
             None => ExtraNodes::default(),
         };
+        let kept = extra.roots.iter().filter(|_| !options.deletes);
+        let installation = checks.installation(is_file, kept).await?;
+        let rules = installation.changes.iter().filter(|_| options.is_dry_run);
+        changes.splice(
+            ..0,
+            rules.map(|it| (PlannedChange::Protect, it.path.clone())),
+        );
         Ok(CopyPlan {
             source,
             to: to.to_owned(),
@@ -222,15 +223,20 @@ impl<'a> Checks<'a> {
         Ok(())
     }
 
-    async fn installation(&self, is_file: bool) -> Result<Installation, OperationError> {
+    async fn installation(
+        &self,
+        is_file: bool,
+        kept: impl Iterator<Item = &String>,
+    ) -> Result<Installation, OperationError> {
         let Some(path) = &self.exposed else {
             return Ok(Installation::default());
         };
         if !is_file {
             return Err(exposure_error(path));
         }
-        let installation =
+        let mut installation =
             Installation::plan(self.client, &self.wanted, self.target.as_ref(), |_| false).await?;
+        installation.spare(kept.map(|path| server_path(self.client, path)));
         match installation.exposure {
             Some(exposure) => Err(exposure.into()),
             None => Ok(installation),
