@@ -64,14 +64,21 @@ def test_a_running_link_installs_a_rule_before_its_data_and_updates_only_its_own
 
 
 @pytest.mark.full
-def test_a_link_removes_its_rule_after_the_source_has(folder):
+def test_a_link_removes_its_rule_after_the_source_unless_it_protects_a_conflict(folder):
     pair = Pair(folder)
     set_rule(pair.source, "/app", "ip:10.0.0.1:cdrwa")
     pair.carry("protected")
-    assert rules(pair.target) == [["/copy", "ip:10.0.0.1:cdrwa"]]
-    assert zooid("subtree-acl", "remove", "/app", "--data-dir", pair.source.members[0].data).returncode == 0
-    eventually(lambda: "is_removed=true" in pair.link.log(), pair.link.log_tail)
-    assert rules(pair.target) == []
+    set_rule(pair.source, "/app/retired", "ip:10.0.0.2:r")
+    pair.carry("retired")
+    assert rules(pair.target) == [["/copy", "ip:10.0.0.1:cdrwa"], ["/copy/retired", "ip:10.0.0.2:r"]]
+    set_rule(pair.source, "/app/open", "ip:10.0.0.3:r")
+    pair.carry("open")
+    pair.there.set("/copy/retired", b"edited")
+    pair.here.delete("/app/retired")
+    for path in "/app/retired", "/app/open":
+        assert zooid("subtree-acl", "remove", path, "--data-dir", pair.source.members[0].data).returncode == 0
+    eventually(lambda: "removed a subtree ACL" in pair.link.log(), pair.link.log_tail)
+    assert [path for path, _ in rules(pair.target)] == ["/copy", "/copy/retired"]
     pair.end()
 
 

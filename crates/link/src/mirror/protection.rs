@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use zooid_client::Acl;
 use zooid_client::internal::server_path;
+use zooid_subtree::Node;
 use zooid_subtree::path::{absolute, relative};
 use zooid_subtree::protection::{Exposure, Installation, RuleChange, Rules};
 
 use super::Target;
+use crate::difference::walk;
 use crate::map::is_within;
 use crate::session::{RULES, has_transient_cause};
 use crate::subtree_acls::{SourceRules, wanted_rules};
@@ -32,6 +34,8 @@ pub(super) struct RuleState {
     pub(super) stored: InstalledRules,
     /// The link's rules that the source did not have at the last periodic check.
     obsolete: BTreeSet<String>,
+    /// For the obsolete rules that stay, one of the nodes that they still protect.
+    held: BTreeMap<String, String>,
     /// The last exposure that was logged.
     reported: Option<Exposure>,
     /// The last logged failure that has exposed nothing.
@@ -102,6 +106,33 @@ impl Target {
             && roots.any(|root| is_within(path, &server_path(&self.client, root)))
     }
 
+    /// Whether a conflict has left a node at or below `root`. The source may have deleted its original before its rule.
+    async fn keeps_node_within(&mut self, root: String) -> anyhow::Result<bool> {
+        let kept = &self.versions.kept;
+        if let Some(path) = self.rules.held.get(&root)
+            && kept.contains(path)
+            && self.client.exists(path).await?.is_some()
+        {
+            return Ok(true);
+        }
+        self.rules.held.remove(&root);
+        let mut found = None;
+        if !kept.hashes.is_empty() {
+            let visit = |node: Node| {
+                if kept.contains(&node.path) {
+                    found = Some(node.path);
+                }
+            };
+            walk(&self.client, std::slice::from_ref(&root), visit).await?;
+        }
+        let Some(node) = found else {
+            return Ok(false);
+        };
+        tracing::warn!(path = ?root, ?node, "keeping a subtree ACL that the source has removed, because it protects a node with a conflict");
+        self.rules.held.insert(root, node);
+        Ok(true)
+    }
+
     async fn try_protect(
         &mut self,
         source: &SourceRules,
@@ -153,18 +184,18 @@ impl Target {
             return Ok(Some(refusal));
         }
         // The rules of a subtree that has left the map still protect its last copy.
-        let is_obsolete = |path: &String| {
-            let local = relative(path, &chroot).map(|rest| absolute("/", rest));
-            is_current
-                && !wanted.0.contains_key(path)
-                && local.is_some_and(|it| self.options.map.from(&it).is_some())
-        };
-        let obsolete: BTreeSet<String> = own
+        let mut obsolete = BTreeSet::new();
+        for &path in own
             .keys()
-            .copied()
-            .filter(|path| is_obsolete(path))
-            .cloned()
-            .collect();
+            .filter(|path| is_current && !wanted.0.contains_key(**path))
+        {
+            if let Some(root) = relative(path, &chroot).map(|rest| absolute("/", rest))
+                && self.options.map.from(&root).is_some()
+                && !self.keeps_node_within(root).await?
+            {
+                obsolete.insert(path.clone());
+            }
+        }
         if installation.exposure.is_none() {
             installation
                 .changes
@@ -203,11 +234,10 @@ impl Target {
         for RuleChange { path, new, .. } in
             installation.changes.iter().filter(|_| installed.is_ok())
         {
-            tracing::info!(
-                ?path,
-                is_removed = new.is_none(),
-                "replicated a subtree ACL"
-            );
+            match new {
+                Some(_) => tracing::info!(?path, "replicated a subtree ACL"),
+                None => tracing::info!(?path, "removed a subtree ACL"),
+            }
         }
         let Some(Exposure { reason, .. }) = installed.err().or(installation.exposure) else {
             return Ok(None);
