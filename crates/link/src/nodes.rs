@@ -273,7 +273,7 @@ impl SourceNodeClient {
                 {
                     bail!(
                         "the source's {ID} can be modified by everyone: check its value, then restrict it \
-                         with `setAcl -R /zooid auth::cdrwa,world:anyone:r` as the link's user"
+                         with `setAcl -R /zooid auth::cdrwa,world:anyone:r` as the link's user, or `setAcl {ID} world:anyone:r` as an administrator"
                     );
                 }
                 let id = String::from_utf8(node.data.unwrap_or_default()).unwrap_or_default();

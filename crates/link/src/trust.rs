@@ -101,6 +101,14 @@ impl TrustedIdentities {
                 }),
             }
         };
+        // A link in the other direction rejects an ID that anyone can modify, as a link without a login leaves it.
+        match client.get_acl(ID).await {
+            Ok((found, _)) if found == acl::open() => {
+                _ = client.set_acl(ID, &acl::read(), None).await?
+            }
+            Err(error) if !error.is_no_node() => return Err(error.into()),
+            _ => {}
+        }
         // The parent comes first, so that no other client can add a child after the listing.
         set(node).await?;
         for name in client.get_children(node).await?.0 {

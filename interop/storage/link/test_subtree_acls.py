@@ -196,3 +196,18 @@ def test_a_new_link_locks_no_client_out_of_other_nodes(folder, conflicts, reason
         link = Link("one", source, target, ["/app=/copy"], folder, "--conflicts", conflicts)
         assert exits(link) == 1 and reason in link.log(), link.log()
         assert rules(target) == []
+
+
+def test_an_administrator_closes_the_id_that_a_refused_link_has_left_open(folder):
+    with standalone("z", f"{folder}/a") as source, standalone("z", f"{folder}/b") as target:
+        superuser(source).create("/app")
+        set_rule(source, "/app", "ip:10.0.0.1:r")
+        link = AnonymousLink("one", source, target, ["/app"], folder)
+        assert exits(link) == 1
+        assert zooid("admin", "add", "ops", "--output", f"{folder}/ops.token", "--data-dir", target.members[0].data).returncode == 0
+        link.words += ["--admin-file", f"{folder}/ops.token"]
+        link.start()
+        link.copied()
+        with pytest.raises(wire.Refused):
+            target.members[0].client().set("/zooid/id", b"other")
+        link.kill()
