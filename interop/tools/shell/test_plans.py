@@ -75,16 +75,18 @@ def test_a_directory_survives_git(lab):
     def git(*words):
         subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *words], check=True, capture_output=True)
 
-    succeeds(lab, stdin="create /app\ncreate /app/null\ncreate /app/.git x\ncreate /app/old x\n")
+    succeeds(lab, stdin="create /app\ncreate /app/null\ncreate /app/.git x\ncreate /app/.gitignore *\ncreate /app/old x\n")
     git("init", work)
     succeeds(lab, "export", "/app", str(work))
     succeeds(lab, "delete", "/app/old")
+    (work / ".gitattributes").write_text("* -text\n")
     succeeds(lab, "export", "/app", str(work))
     git("-C", work, "add", "--all")
     git("-C", work, "commit", "--message", "export")
     git("clone", work, clone)
     succeeds(lab, "import", "--delete", str(clone), "/back")
-    assert listed(lab, "/back") == ["/back", "/back/.git", "/back/null"]
+    assert listed(lab, "/back") == ["/back", "/back/.git", "/back/.gitignore", "/back/null"]
+    assert (clone / ".gitattributes").exists()
     lab.cli("diff", "/app", "/back").ok()
     (clone / "link").symlink_to(work / "@format")
     refused(lab, "link: not a regular file", "import", str(clone), "/back")
@@ -140,6 +142,9 @@ def test_cp_and_mv_keep_a_subtree_protected(server, folder):
     refused(top, "anyone could read the copy", "mv", "/app/b", "/open")
     refused(top, "would stay behind", "mv", "-r", "/app", "/open")
     refused(top, "only an administrator", "import", "-", "/open", stdin=succeeds(top, "export", "/app").out)
+    plant(top, "/app/c", "/app/c/d")
+    succeeds(top, "export", "/app", f"{folder}/tree/")
+    refused(top, "only an administrator", "import", f"{folder}/tree/c", "/open")
     succeeds(top, "cp", "-r", "--accept-target-access", "/app", "/open")
     protect("/moved")
     succeeds(top, "mv", "-r", "/app", "/moved")

@@ -6,7 +6,9 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use super::layout::{END, FORMAT_FILE, FileSink, GIT, Index, reject_stray_file};
+use super::layout::{
+    END, FORMAT_FILE, FileSink, GIT, Index, SUBTREE_ACL, UNTYPED, reject_stray_file,
+};
 
 /// The subdirectory in which an export grows until it is complete.
 const STAGING: &str = "@staging";
@@ -95,7 +97,7 @@ fn names(directory: &Path) -> io::Result<Vec<OsString>> {
     let mut names = fs::read_dir(directory)?
         .map(|it| Ok(it?.file_name()))
         .collect::<io::Result<Vec<_>>>()?;
-    names.retain(|name| name != GIT && name != STAGING);
+    names.retain(|name| !name.as_encoded_bytes().starts_with(GIT.as_bytes()) && name != STAGING);
     Ok(names)
 }
 
@@ -110,6 +112,10 @@ fn remove(path: &Path) -> io::Result<()> {
 /// Indexes a directory. The location of a node's data is its file.
 pub(super) fn index(root: &Path) -> Result<Index<PathBuf>, String> {
     let (mut index, mut directories) = (Index::new(), vec![".".to_owned()]);
+    inherit(
+        &mut index,
+        &root.canonicalize().map_err(|error| error.to_string())?,
+    )?;
     while let Some(directory) = directories.pop() {
         for name in
             names(&root.join(&directory)).map_err(|error| format!("{directory}: {error}"))?
@@ -124,6 +130,24 @@ pub(super) fn index(root: &Path) -> Result<Index<PathBuf>, String> {
         }
     }
     Ok(index)
+}
+
+/// Gives a subdirectory of an export that export's markers, and the nearest subtree ACL above it.
+fn inherit(index: &mut Index<PathBuf>, root: &Path) -> Result<(), String> {
+    let Some(depth) = root
+        .ancestors()
+        .position(|it| it.join(FORMAT_FILE).is_file())
+    else {
+        return Ok(());
+    };
+    let above: Vec<&Path> = root.ancestors().skip(1).take(depth).collect();
+    for name in [FORMAT_FILE, UNTYPED, END, SUBTREE_ACL] {
+        if let Some(directory) = above.iter().find(|it| it.join(name).exists()) {
+            add(index, directory, name)
+                .map_err(|reason| format!("{}: {reason}", directory.join(name).display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether `path` is a directory.

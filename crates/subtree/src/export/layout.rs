@@ -1,7 +1,7 @@
 //! Maps nodes to the files of an archive or a directory, which can be edited with ordinary tools.
 //!
 //! A persistent leaf with data and an open ACL is a file. Any other node is a directory, in which files whose names start
-//! with `@` hold its fields. A node name that starts with `@`, or is `.git`, gets an `@` in front.
+//! with `@` hold its fields. A node name that starts with `@` or `.git` gets an `@` in front.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -19,15 +19,16 @@ const DATA: &str = "@data";
 /// Also keeps the directory of a leaf from being empty, which Git would drop.
 const NULL: &str = "@null";
 const ACL: &str = "@acl";
-const SUBTREE_ACL: &str = "@subtree_acl";
+pub(super) const SUBTREE_ACL: &str = "@subtree_acl";
 const EPHEMERAL: &str = "@ephemeral";
 const CONTAINER: &str = "@container";
 const TTL: &str = "@ttl_ms";
 const NEXT_SEQUENCE: &str = "@next_sequence";
 /// The root's files for the [`Markers`].
 pub(super) const FORMAT_FILE: &str = "@format";
-const UNTYPED: &str = "@untyped";
+pub(super) const UNTYPED: &str = "@untyped";
 pub(crate) const END: &str = "@end";
+/// Starts the names of Git's own files and those of its hosts, such as `.gitignore` and `.github`.
 pub(super) const GIT: &str = ".git";
 
 /// The maximum size of a field's file, other than `@data`.
@@ -46,7 +47,7 @@ pub(crate) fn write_node(
     entry: &Entry,
     has_children: bool,
 ) -> io::Result<()> {
-    let escape = |name: &str| match name.starts_with('@') || name == GIT {
+    let escape = |name: &str| match name.starts_with('@') || name.starts_with(GIT) {
         true => format!("@{name}"),
         false => name.to_owned(),
     };
@@ -166,7 +167,7 @@ impl<L> Index<L> {
             // An archive need not list the directories of its files.
             self.nodes.entry(key.clone()).or_default();
             let name = match part.strip_prefix('@') {
-                Some(escaped) if escaped.starts_with('@') || escaped == GIT => escaped,
+                Some(escaped) if escaped.starts_with('@') || escaped.starts_with(GIT) => escaped,
                 Some(_) => {
                     field = Some(part);
                     continue;
