@@ -107,6 +107,15 @@ def test_a_copy_that_cannot_be_exact_writes_nothing(lab):
         assert listed(lab, "/app") == ["/app", "/app/a"]
 
 
+def test_a_tree_that_admits_no_new_children_moves_if_it_can_be_deleted(lab):
+    for root, permissions in ("/movable", "rda"), ("/fixed", "ra"):
+        plant(lab, root, f"{root}/a")
+        succeeds(lab, "setAcl", root, f"world:anyone:{permissions}")
+    succeeds(lab, "mv", "-r", "/movable", "/moved")
+    refused(lab, "Insufficient permission", "mv", "-r", "/fixed", "/other")
+    assert listed(lab, "/") == ["/", "/fixed", "/fixed/a", "/moved", "/moved/a"]
+
+
 def test_find_deletes_matches_without_their_other_children(lab):
     plant(lab, "/app", "/app/tmp-a", "/app/tmp-a/tmp-b", "/app/tmp-c", "/app/tmp-c/keep", "/app/other")
     refused(lab, "2 nodes deleted\n1 node not deleted", "find", "/app", "-name", "tmp-*", "-delete", "-rate", "50")

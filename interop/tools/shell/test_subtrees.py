@@ -238,9 +238,9 @@ def test_hidden_passwords_are_not_copied(lab):
 
 
 def test_denied_create_in_a_move_is_explained(lab):
-    grown(lab, "create /app", "create /app/key x", "setAcl /app world:anyone:rda")
+    grown(lab, "create /app", "create /app/key x", "create /shut x world:anyone:r")
     why = "(the ACL of {0} denies CREATE: authenticate as a user who has it, or as super)\n"
-    lab.cli("mv", "-r", "/app", "/moved").fails("Insufficient permission : /moved/key " + why.format("/moved"))
+    lab.cli("mv", "-r", "/app", "/shut/app").fails("Insufficient permission : /shut/app " + why.format("/shut"))
     lab.cli("get", "/app/key").ok("x\n")
 
 

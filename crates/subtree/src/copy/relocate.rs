@@ -1,7 +1,7 @@
 //! Moves a subtree: atomically if it fits in one transaction, otherwise by copying and deleting.
 
 use zooid_client::internal::server_path;
-use zooid_client::{Client, Error};
+use zooid_client::{Client, Error, ErrorCode};
 
 use super::{
     CopyOptions, CopyPlan, CopyReport, Ephemerals, check_destination, check_unreserved, create,
@@ -138,7 +138,7 @@ async fn move_atomically(
         report.untyped += u64::from(entry.mode.is_none());
         let raise = match steps {
             0 => Vec::new(),
-            ..=MAX_ATOMIC_STEPS => vec![Write::RaiseCounter {
+            1..=MAX_ATOMIC_STEPS => vec![Write::RaiseCounter {
                 path: destination.clone(),
                 steps,
             }],
@@ -156,10 +156,12 @@ async fn move_atomically(
         }
     }
     let nodes = writes.len() as u64;
-    writes.extend(deletes.into_iter().rev());
+    // The deletions come first, so a denied creation shows that they are permitted.
+    writes.splice(..0, deletes.into_iter().rev());
     if let Some((index, code)) = commit(client, writes.iter().chain(&raises).collect()).await? {
-        // A copy has more ways to raise a counter, and explains if none is left.
-        let Some(write) = writes.get(index) else {
+        // A copy has more ways to raise a counter and to fill a read-only node, and explains if none is left.
+        let is_read_only = code == ErrorCode::NoAuth.code() && index as u64 > nodes;
+        let Some(write) = writes.get(index).filter(|_| !is_read_only) else {
             return Ok(None);
         };
         let (op, path) = ("Multi", write.path().to_owned());
