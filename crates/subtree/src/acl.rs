@@ -60,9 +60,17 @@ pub(crate) fn parse_entries(entries: &[String]) -> Result<Vec<Acl<'static>>, Str
 }
 
 /// Whether `world:anyone` has all of the permissions `wanted`.
-pub fn is_granted_to_anyone(acl: &[Acl<'_>], wanted: i32) -> bool {
+pub(crate) fn is_granted_to_anyone(acl: &[Acl<'_>], wanted: i32) -> bool {
     let open = acl.iter().filter(|entry| entry.id.scheme() == "world");
     open.fold(0, |all, entry| all | entry.perms) & wanted == wanted
+}
+
+/// Whether a client can read without a login, from any address.
+pub fn is_public(acl: &[Acl<'_>]) -> bool {
+    let mut readers = acl.iter().filter(|entry| entry.perms & perms::READ != 0);
+    readers.any(|Acl { id, .. }| {
+        id.scheme() == "world" || id.scheme() == "ip" && id.name().ends_with("/0")
+    })
 }
 
 /// Returns the first user whose password hash the server has masked. Writing such an ACL would lock

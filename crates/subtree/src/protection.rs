@@ -1,6 +1,6 @@
 //! Decides which subtree ACLs a copy needs in order to be as private as its original.
 //!
-//! A *rule* is an enforced subtree ACL. It *restricts* reading unless it grants READ to `world:anyone`. All paths here are
+//! A *rule* is an enforced subtree ACL. It *restricts* reading unless it grants READ to everyone. All paths here are
 //! the server's, without a chroot.
 
 use std::collections::BTreeMap;
@@ -9,11 +9,11 @@ use std::pin::Pin;
 
 use serde::{Deserialize, Serialize};
 use zooid_client::internal::{expecting_denial, get_virtual_node, is_administrator};
-use zooid_client::{Acl, Client, Error, ErrorCode, perms};
+use zooid_client::{Acl, Client, Error, ErrorCode};
 use zooid_proto::rule_list::{RULE_LIST, RuleList};
 use zooid_proto::{Jute as _, Reader};
 
-use crate::acl::{self, is_granted_to_anyone};
+use crate::acl::{self, is_public};
 use crate::path::{absolute, ancestors, is_within, relative};
 
 type Entries = Vec<Acl<'static>>;
@@ -112,7 +112,7 @@ impl Rules {
 }
 
 fn restricts(acl: Option<&[Acl<'_>]>) -> bool {
-    acl.is_none_or(|acl| !is_granted_to_anyone(acl, perms::READ))
+    acl.is_none_or(|acl| !is_public(acl))
 }
 
 /// Replaces the rule at one path. `None` stands for no rule.
@@ -191,7 +191,7 @@ impl Installation {
         }
         for (path, acl) in &foreign.0 {
             if !restricts(acl.as_deref()) && wanted.restricts(path) {
-                installation.expose(path, "the target's own subtree ACL there grants READ to world:anyone. Change or remove it".to_owned());
+                installation.expose(path, "the target's own subtree ACL there grants READ to everyone. Change or remove it".to_owned());
             }
         }
         installation
@@ -223,7 +223,7 @@ impl Installation {
         {
             return Ok(installation);
         } else {
-            "only an administrator of the target can install the rule. Log in as one, or run `zooid subtree-acl set` there"
+            "only an administrator of the target can install the rule. Log in as one with --admin-file or --context, or run `zooid subtree-acl set` there"
         };
         installation.changes.clear();
         installation.expose(&first, reason.to_owned());
@@ -307,6 +307,7 @@ mod tests {
             ("/a=sasl:own:r", "/b=sasl:own:r", "", None),
             ("/a=sasl:a:r", "/b=world:anyone:r", "", Some("/b")),
             ("/a=sasl:a:r", "/b/x=world:anyone:r", "/b=sasl:a:r", Some("/b/x")),
+            ("/a=sasl:a:r", "/=ip:0.0.0.0/0:r", "/b=sasl:a:r", None),
             ("/a=digest:a:x:r", "", "", Some("/b")),
         ];
         for (source, target, changes, exposed) in cases {

@@ -110,7 +110,7 @@ impl fmt::Display for CounterFailure {
         write!(
             f,
             "{path}: cannot raise the sequence counter from {current} to {wanted} ({}): \
-             new sequential children will reuse numbers, or fail with NodeExists",
+             new sequential children would reuse numbers, or fail with NodeExists",
             self.reason()
         )
     }

@@ -40,7 +40,7 @@ pub enum OperationError {
     Inexact(u64),
     /// The copy would be open to anyone, and nothing was changed.
     #[error("{0}. Nothing was changed. To accept the target's access, add --accept-target-access")]
-    Exposed(#[from] Exposure),
+    Exposed(Exposure),
     /// Too many nodes had a problem.
     #[error("stopped after {MAX_PROBLEMS} errors: fix their cause and run the command again")]
     TooManyProblems,
@@ -107,6 +107,13 @@ pub enum Problem {
     /// A sequence counter is below that of the original.
     #[error(transparent)]
     Counter(CounterFailure),
+}
+
+// `#[from]` would make the exposure the error's source, which is then printed twice.
+impl From<Exposure> for OperationError {
+    fn from(exposure: Exposure) -> OperationError {
+        OperationError::Exposed(exposure)
+    }
 }
 
 impl Problem {

@@ -120,7 +120,7 @@ def test_find_deletes_matches_without_their_other_children(lab):
     plant(lab, "/app", "/app/tmp-a", "/app/tmp-a/tmp-b", "/app/tmp-c", "/app/tmp-c/keep", "/app/other")
     refused(lab, "2 nodes deleted\n1 node not deleted", "find", "/app", "-name", "tmp-*", "-delete", "-rate", "50")
     assert listed(lab, "/app") == ["/app", "/app/other", "/app/tmp-c", "/app/tmp-c/keep"]
-    refused(lab, "not a number", "find", "/app", "-delete", "-rate", "0")
+    refused(lab, "at least 1", "find", "/app", "-delete", "-rate", "0")
 
 
 @zooid_only

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use zooid_client::{Acl, Identity, perms};
+use zooid_client::{Acl, Identity};
 use zooid_proto::Jute as _;
 use zooid_proto::records::Id;
-use zooid_subtree::acl::{format, is_granted_to_anyone};
+use zooid_subtree::acl::{format, is_public};
 use zooid_subtree::path::is_reserved;
 use zooid_subtree::protection::Rules;
 
@@ -68,7 +68,7 @@ impl TargetOptions {
     /// Whether the target needs none of the source's rules: the user has said so, or `--acl` restricts every node.
     pub(crate) fn ignores_rules(&self) -> bool {
         self.accepts_target_access
-            || matches!(&self.acls, AclPolicy::Replace(acl) if !is_granted_to_anyone(acl, perms::READ))
+            || matches!(&self.acls, AclPolicy::Replace(acl) if !is_public(acl))
     }
 }
 

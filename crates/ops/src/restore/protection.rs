@@ -1,9 +1,9 @@
 //! Finds the subtree ACLs that keep restored nodes as private as they were.
 
 use anyhow::anyhow;
+use zooid_client::Client;
 use zooid_client::internal::server_path;
-use zooid_client::{Client, perms};
-use zooid_subtree::acl::is_granted_to_anyone;
+use zooid_subtree::acl::is_public;
 use zooid_subtree::protection::{Installation, Rules};
 use zooid_subtree::{OperationError, ReadFields, read_node};
 
@@ -48,7 +48,7 @@ pub(super) async fn plan_rules(
         let path = server_path(client, &step.path);
         wanted.restricts(&path)
             && !live.as_ref().is_some_and(|it| it.restricts(&path))
-            && is_granted_to_anyone(&acl_of(tree, node_of(tree, step)), perms::READ)
+            && is_public(&acl_of(tree, node_of(tree, step)))
     });
     if !is_exposed {
         return Ok(Installation::default());

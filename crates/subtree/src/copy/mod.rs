@@ -109,6 +109,7 @@ fn ephemeral_error(path: &str) -> OperationError {
 fn exposure_error(path: &str) -> OperationError {
     OperationError::Exposed(Exposure {
         path: path.to_owned(),
-        reason: "no rule restricts reading there. Set one with `zooid subtree-acl set`".to_owned(),
+        reason: "no rule restricts reading there. Set or change one with `zooid subtree-acl set`"
+            .to_owned(),
     })
 }

@@ -1,12 +1,12 @@
 //! Finds everything that would make a copy differ from its original, before anything is written.
 
 use zooid_client::internal::server_path;
-use zooid_client::{Client, CreateMode, perms};
+use zooid_client::{Client, CreateMode};
 
 use super::compare::{Action, Comparison, Pair};
 use super::extra::{ExtraNodes, find_extra_nodes};
 use super::{CopyOptions, CopyReport, check_destination, exposure_error};
-use crate::acl::is_granted_to_anyone;
+use crate::acl::is_public;
 use crate::delete::is_mass_delete;
 use crate::export::ExportFile;
 use crate::path::child;
@@ -216,7 +216,7 @@ impl<'a> Checks<'a> {
             && !pair.is_unchanged()
             && self.wanted.restricts(&path)
             && !self.target.as_ref().is_some_and(|it| it.restricts(&path))
-            && is_granted_to_anyone(&pair.final_acl(), perms::READ)
+            && is_public(&pair.final_acl())
         {
             self.exposed = Some(path);
         }

@@ -23,7 +23,7 @@ const DIGEST_BYTES: usize = 16;
 /// ACL that the target lacks gets a warning.
 ///
 /// Exit codes: 0, both sides are equal; 1, they differ, could not be compared in full, or anyone can read the copy of a
-/// protected subtree.
+/// protected subtree although the link does not have --accept-target-access.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid link verify --name standby --from a1:8080 --to b1:2181")]

@@ -121,7 +121,11 @@ pub(super) async fn find(shell: &mut Shell, args: Args) -> ShellResult {
     let depth = args.number("depth")?.unwrap_or(usize::MAX);
     let mut walker = Walker::new(&shell.client, root).max_depth(depth);
     let mut tracker = shell.tracker(root).await;
-    let rate = args.number("rate")?;
+    let is_zero = || ShellError::Usage("option -rate must be at least 1".to_owned());
+    let rate = args
+        .number("rate")?
+        .map(|rate| NonZeroU32::new(rate).ok_or_else(is_zero))
+        .transpose()?;
     if args.has("delete") {
         let walker = walker.without_child_names().without_system_nodes();
         let rate = rate.unwrap_or(DEFAULT_DELETE_RATE);
