@@ -67,11 +67,16 @@ def refusal(call, *arguments):
     return raised.value.code
 
 
+def current_export():
+    """The release's export, with the two markers of format 2."""
+    return (ROOT / "app.json").read_text().replace('"path":', '"format":2,"path":', 1) + '{"end":true}\n'
+
+
 def check_tree(server):
     """The nodes, the quota, the limit rules and the credentials."""
     at = f"--server {server.connect_string}"
     alice = f"{at} --admin-file alice.token"
-    same(zooid(f"cli {alice} export /app"), (ROOT / "app.json").read_text())
+    same(zooid(f"cli {alice} export /app"), current_export())
 
     same({rule["subject"]: rule["rule"] for rule in json.loads(zooid(f"limit list --json {alice}"))}, RULES)
     with patch("socket.create_connection", partial(socket.create_connection, source_address=("127.0.0.7", 0))):
@@ -154,7 +159,7 @@ def test_export_imports():
     start("standalone").wait_ready()
     cli = "cli --server 127.0.0.1:2181 --admin-file carol.token"
     zooid(f"{cli} import app.json")
-    same(zooid(f"{cli} export /app"), (ROOT / "app.json").read_text())
+    same(zooid(f"{cli} export /app"), current_export())
 
 
 @since_0_1_2
