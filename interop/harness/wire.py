@@ -42,7 +42,7 @@ def create(path: str, data: bytes | None = b"", acl: list[tuple[int, str, str]] 
     return buffer(path) + buffer(data) + acl_list(acl) + struct.pack(">i", flags)
 
 
-def create_ttl(path, data, acl, ttl_ms):
+def create_ttl(path: str, data: bytes | None, acl: list[tuple[int, str, str]], ttl_ms: int) -> bytes:
     return create(path, data, acl, WITH_TTL) + struct.pack(">q", ttl_ms)
 
 
@@ -214,7 +214,7 @@ class Client:
     def set(self, path: str, data: bytes | None) -> None:
         self.call(SET, set_data(path, data))
 
-    def close(self):
+    def close(self) -> None:
         """Ends the session."""
         self.call(CLOSE)
         self.drop()
@@ -256,7 +256,7 @@ class Session(Client):
     def sync(self, path="/"):
         self.call(SYNC, buffer(path))
 
-    def exists(self, path, watch=False):
+    def exists(self, path: str, watch: bool = False) -> dict[str, int] | None:
         """The stat, None without the node."""
         self.send(EXISTS, buffer(path) + (b"\1" if watch else b"\0"))
         reply = self.receive()
@@ -266,12 +266,12 @@ class Session(Client):
             raise Refused(reply.code)
         return dict(zip(STAT_FIELDS, reply.stat()))
 
-    def read(self, path, watch=False):
+    def read(self, path: str, watch: bool = False) -> tuple[bytes | None, dict[str, int]]:
         """Data and stat."""
         reply = self.call(GET, buffer(path) + (b"\1" if watch else b"\0"))
         return reply.buffer(), dict(zip(STAT_FIELDS, reply.stat()))
 
-    def children(self, path, watch=False):
+    def children(self, path: str, watch: bool = False) -> list[str]:
         return sorted(self.call(CHILDREN, buffer(path) + (b"\1" if watch else b"\0")).names())
 
     def delete(self, path, version=-1):

@@ -88,7 +88,7 @@ def counters_reach_their_end(site: Site) -> Outcome:
     site.bring_up(machine)
     with machine.session(None) as session:
         session.set("/lock", b"")
-        version = session.read("/lock")[1]["version"]  # type: ignore[no-untyped-call]
+        version = session.read("/lock")[1]["version"]
         creates = [(wire.CREATE, wire.create(f"/lock/{name}-", flags=wire.SEQUENTIAL)) for name in "ab"]
         numbers = sum(session.pipeline([create])[0].code == 0 for create in creates)
     text = f"version {version} follows -2; " + ("the last number repeats" if numbers > 1 else "sequential creates fail")
