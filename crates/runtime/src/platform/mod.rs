@@ -25,6 +25,10 @@ pub struct Process {
     pub parent: i32,
     /// The process group ID.
     pub group: i32,
+    /// The session ID.
+    pub session: i32,
+    /// The start of the program's name, if the system lists it.
+    pub name: Option<String>,
     /// An opaque value that is derived from the start time, to detect PID reuse.
     pub started: u64,
     /// Whether the process is a zombie.

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use rustix::process::{Pid, Signal};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use zooid_client::Client;
 use zooid_ops::platform;
 use zooid_recipes::{Hold, Item, LockLossReason};
 
 use super::process_tree::{ProcessTree, is_other_user};
 use super::signals::{FORWARDED, Signals, is_from_keyboard};
+use super::stragglers::{self, Stragglers};
 use super::watchdog::{SignalSent, WatchdogProcess, by_signal, end, end_by};
 use super::{EXIT_CANNOT_RUN, EXIT_LOST, EXIT_NOT_FOUND};
 use crate::terminal::output::print_error;
@@ -150,7 +151,8 @@ impl fmt::Display for Termination {
     }
 }
 
-/// Runs a command to completion and forwards signals. Stops it as soon as `held` may be lost.
+/// Runs a command to completion and forwards signals. Stops it as soon as `held` may be lost. If a signal ends it, this
+/// returns only after its other processes have exited, so that `held` outlasts them.
 pub(super) async fn run(
     mut work: ChildCommand<'_>,
     held: Option<HeldResource<'_>>,
@@ -159,6 +161,7 @@ pub(super) async fn run(
     platform::check_process_table().context("cannot supervise the command")?;
     let mut guard = WatchdogProcess::start().context("cannot start the watchdog process")?;
     work.environment.push(guard.marker_variable());
+    let marker = guard.marker();
     let mut sent = None;
     if let Some(held) = held {
         held.send(&mut guard, &mut sent);
@@ -177,7 +180,7 @@ pub(super) async fn run(
     let id = i32::try_from(child.id()).expect("a PID fits in an i32");
     let mut tree = ProcessTree::new(id, has_own_group);
 
-    // The child is not reaped until `wait`, so its PID cannot be reused while it may still be signalled.
+    // The child's PID cannot be reused until `wait`, nor afterwards while its process group has members.
     let id = Pid::from_raw(id).expect("a PID is positive");
     let exit = move || platform::wait_without_reaping(id);
     let mut exit = tokio::task::spawn_blocking(exit);
@@ -190,11 +193,26 @@ pub(super) async fn run(
     let mut lost: Option<(LockLossReason, Instant)> = None;
     let mut is_alone = false;
     let mut is_foreign = false;
+    let mut stragglers = None;
     loop {
         tokio::select! {
             biased;
-            _ = &mut exit => break,
+            _ = &mut exit, if stragglers.is_none() => {
+                // A signal from the keyboard reaches the command and this process at the same time.
+                let _ = timeout(Duration::ZERO, signals.next()).await;
+                if held.is_none() || lost.is_some() || signals.check().is_ok() && child.wait()?.signal().is_none() {
+                    break;
+                }
+                tree.adopt(&marker);
+                if tree.workers().is_empty() {
+                    break;
+                }
+                stragglers = Some(Stragglers::new());
+            }
             signal = signals.next() => {
+                if let Some(stragglers) = &mut stragglers && signals.is_termination(signal) {
+                    stragglers.hurry();
+                }
                 if !is_from_keyboard(signal) {
                     tree.signal(signal);
                 }
@@ -210,7 +228,7 @@ pub(super) async fn run(
             }
             _ = ticks.tick() => {
                 // `sudo` becomes another user after its start.
-                if held.is_some() && !is_foreign && is_other_user(id) {
+                if held.is_some() && stragglers.is_none() && !is_foreign && is_other_user(id) {
                     print_error(OTHER_USER_WARNING);
                     is_foreign = true;
                 }
@@ -238,6 +256,14 @@ pub(super) async fn run(
                 if let Some(held) = held && lost.is_none() {
                     held.send(&mut guard, &mut sent);
                 }
+            }
+            () = sleep(stragglers::POLL_INTERVAL), if stragglers.is_some() => {}
+        }
+        if let Some((stragglers, held)) = stragglers.as_mut().zip(held) {
+            // A process that has forked and exited since the last look has left an orphan.
+            tree.adopt(&marker);
+            if lost.is_some() || !stragglers.remain(&mut tree, &held.name()) {
+                break;
             }
         }
     }

@@ -12,6 +12,7 @@ mod process_tree;
 mod queue;
 mod render;
 mod signals;
+mod stragglers;
 mod wait;
 mod watch;
 mod watchdog;

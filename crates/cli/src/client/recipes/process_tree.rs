@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_process, test_kill_process};
 use zooid_ops::platform::{self, Process, processes};
 
 /// A command and its descendants.
@@ -35,6 +35,24 @@ impl ProcessTree {
             group: None,
             members: marked.map(|one| (one.id, one.started)).collect(),
         }
+    }
+
+    /// Adds the processes of this session that started with this environment variable. Without a process group of the
+    /// command's own, nothing else identifies those whose parents have exited.
+    pub(super) fn adopt(&mut self, variable: &str) {
+        let (marked, session) = (platform::processes_with_variable(variable), own_session());
+        let marked = marked
+            .into_iter()
+            .filter(|one| Some(one.session) == session);
+        self.members.extend(marked.map(|one| (one.id, one.started)));
+    }
+
+    /// Returns the running members, except the daemons that have left this session.
+    pub(super) fn workers(&mut self) -> Vec<Process> {
+        let (mut all, session) = (processes(), own_session());
+        let running = self.running(&all);
+        all.retain(|one| running.contains(&one.id) && Some(one.session) == session);
+        all
     }
 
     /// Signals every running member, and returns whether there were any.
@@ -79,6 +97,10 @@ impl ProcessTree {
     }
 }
 
+fn own_session() -> Option<i32> {
+    platform::process(getpid().as_raw_pid()).map(|own| own.session)
+}
+
 /// Whether a process belongs to another user.
 pub(super) fn is_other_user(id: Pid) -> bool {
     test_kill_process(id) == Err(Errno::PERM)
@@ -93,6 +115,8 @@ mod tests {
             id,
             parent,
             group,
+            session: 1,
+            name: None,
             started: 7,
             has_ended: false,
         }

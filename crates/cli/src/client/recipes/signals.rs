@@ -81,13 +81,19 @@ impl Signals {
             Poll::Pending
         })
         .await;
-        match signal {
-            // Only the child command can interpret these.
-            Signal::USR1 | Signal::USR2 => {}
-            Signal::HUP if self.is_daemon => {}
-            _ => self.end = Some(signal),
+        if self.is_termination(signal) {
+            self.end = Some(signal);
         }
         signal
+    }
+
+    /// Whether a signal ends this process. Only the child command can interpret the others.
+    pub(super) fn is_termination(&self, signal: Signal) -> bool {
+        match signal {
+            Signal::USR1 | Signal::USR2 => false,
+            Signal::HUP => !self.is_daemon,
+            _ => true,
+        }
     }
 
     /// Runs `work`, and cancels it if a termination signal arrives.

@@ -80,6 +80,11 @@ impl WatchdogProcess {
         (GUARD_PID_VARIABLE, self.process.id().to_string().into())
     }
 
+    /// Returns that variable as `NAME=value`.
+    pub(super) fn marker(&self) -> String {
+        marker(self.process.id())
+    }
+
     pub(super) fn watch(&mut self, command: u32, has_own_group: bool) {
         let group = if has_own_group { "own" } else { "shared" };
         self.send(&format!("run {command} {group}\n"));
@@ -113,6 +118,11 @@ impl WatchdogProcess {
             _ => SignalSent::Nothing,
         }
     }
+}
+
+/// The entry in the environment of the command that the guard `id` watches.
+fn marker(id: u32) -> String {
+    format!("{GUARD_PID_VARIABLE}={id}")
 }
 
 /// Starts this program again.
@@ -180,7 +190,9 @@ pub(super) fn run(args: &GuardArgs) -> ExitCode {
             _ => return ExitCode::SUCCESS,
         }
     }
-    let mut tree = tree.unwrap_or_else(find_by_marker);
+    let marker = marker(std::process::id());
+    let mut tree = tree.unwrap_or_else(|| find_by_marker(&marker));
+    tree.adopt(&marker);
     match end(&mut tree, kill.min(Instant::now() + DEFAULT_GRACE_PERIOD)) {
         SignalSent::Nothing => ExitCode::SUCCESS,
         SignalSent::Terminated => ExitCode::from(EXIT_TERMINATED),
@@ -189,11 +201,10 @@ pub(super) fn run(args: &GuardArgs) -> ExitCode {
 }
 
 /// Finds the command of a supervisor that died or stalled before it sent `run`.
-fn find_by_marker() -> ProcessTree {
-    let mark = format!("{GUARD_PID_VARIABLE}={}", std::process::id());
+fn find_by_marker(marker: &str) -> ProcessTree {
     let started = Instant::now();
     loop {
-        let mut tree = ProcessTree::with_env_variable(&mark);
+        let mut tree = ProcessTree::with_env_variable(marker);
         // The command may not have started yet.
         if tree.is_running() || started.elapsed() > START_TIMEOUT {
             return tree;

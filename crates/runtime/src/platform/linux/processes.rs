@@ -27,14 +27,16 @@ pub fn process(id: i32) -> Option<Process> {
 
 fn parse(stat: &[u8]) -> Option<Process> {
     let stat = String::from_utf8_lossy(stat);
-    let id = stat.split(' ').next()?.parse().ok()?;
+    let (id, rest) = stat.split_once(" (")?;
     // The command name may contain any character.
-    let (_, rest) = stat.rsplit_once(") ")?;
+    let (name, rest) = rest.rsplit_once(") ")?;
     let words: Vec<&str> = rest.split(' ').collect();
     Some(Process {
-        id,
+        id: id.parse().ok()?,
         parent: words.get(1)?.parse().ok()?,
         group: words.get(2)?.parse().ok()?,
+        session: words.get(3)?.parse().ok()?,
+        name: Some(name.to_owned()),
         started: words.get(19)?.parse().ok()?,
         has_ended: matches!(words[0], "Z" | "X"),
     })
@@ -169,11 +171,13 @@ mod tests {
 
     #[test]
     fn a_line_with_an_odd_name_is_read() {
-        let stat = b"42 (a) b\xff) S 7 41 41 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 99 100 200";
+        let stat = b"42 (a) b\xff) S 7 41 40 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 99 100 200";
         let expected = Process {
             id: 42,
             parent: 7,
             group: 41,
+            session: 40,
+            name: Some("a) b\u{fffd}".to_owned()),
             started: 99,
             has_ended: false,
         };

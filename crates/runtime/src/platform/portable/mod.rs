@@ -12,7 +12,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::io::{Errno, retry_on_intr};
-use rustix::process::{Pid, Rlimit, WaitId, WaitIdOptions, geteuid, test_kill_process, waitid};
+use rustix::process::{
+    Pid, Rlimit, WaitId, WaitIdOptions, geteuid, getsid, test_kill_process, waitid,
+};
 use rustix::time::{ClockId, clock_gettime};
 use socket2::Socket;
 
@@ -116,6 +118,10 @@ pub fn processes() -> Vec<Process> {
         id: row.pid,
         parent: row.parent,
         group: row.group,
+        session: Pid::from_raw(row.pid)
+            .and_then(|id| getsid(Some(id)).ok())
+            .map_or(0, Pid::as_raw_pid),
+        name: None,
         started: row.started,
         has_ended: row.is_zombie,
     });
