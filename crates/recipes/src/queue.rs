@@ -81,7 +81,11 @@ impl Queue {
         Queue {
             client: client.clone(),
             path: path.to_owned(),
-            once: IdempotencyMarkers::alongside(path, &setup),
+            // The markers come first, and share the queue's parents. kazoo's are persistent.
+            once: IdempotencyMarkers::alongside(
+                path,
+                &setup.clone().names(NamingConvention::Kazoo),
+            ),
             setup,
             kind,
             lock_path: None,
@@ -185,7 +189,7 @@ impl Queue {
                 .await
             {
                 Err(error) if is_no_node(&error) => {
-                    create_parents(&client, &items, kind.parents(), acl).await?;
+                    create_parents(&client, &items, CreateMode::Persistent, acl).await?;
                 }
                 Err(Error::Client(error)) => {
                     return Err(crate::ephemeral::explain_sequence(&client, &items, error).await);
@@ -252,15 +256,6 @@ impl Queue {
         match kind {
             QueueKind::Locking => join(&self.path, "entries"),
             _ => self.path.clone(),
-        }
-    }
-}
-
-impl QueueKind {
-    fn parents(self) -> CreateMode {
-        match self {
-            QueueKind::Entries | QueueKind::Locking => NamingConvention::Kazoo.parents(),
-            _ => NamingConvention::Curator.parents(),
         }
     }
 }

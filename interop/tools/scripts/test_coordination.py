@@ -418,3 +418,12 @@ def test_a_service_starts_before_its_servers(tool: Tool) -> None:
     server.start().wait_ready()
     tool.start("register", "--id", "late", "/early")
     same(waits.stdout.readline(), b"+ late\n")
+
+
+@pooled
+def test_queues_are_persistent_and_the_parents_of_locks_are_containers(tool: Tool) -> None:
+    tool.run("queue", "put", "/types/queues/jobs", "job")
+    tool.run("queue", "take", "/types/queues/jobs")
+    tree = tool.run("lock", "/types/locks/key", "--", ZOOID, "cli", "export", "/types")
+    containers = [node["path"] for node in map(json.loads, tree.splitlines()) if node.get("container")]
+    same(containers, ["/types/locks", "/types/locks/key"])

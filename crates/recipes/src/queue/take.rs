@@ -36,7 +36,6 @@ struct QueuePaths {
     claimed: String,
     /// The parent of the marks, one ephemeral node per claimed item.
     markers: String,
-    parents: CreateMode,
     acl: Vec<Acl<'static>>,
 }
 
@@ -137,7 +136,6 @@ impl Queue {
             items,
             claimed,
             markers,
-            parents: kind.parents(),
             acl: self.setup.acl.clone(),
         }
     }
@@ -488,12 +486,11 @@ impl ItemClaim {
         let QueuePaths {
             claimed,
             markers,
-            parents,
             acl,
             ..
         } = &self.paths;
         for place in [claimed, markers] {
-            let made = create_parents(&self.client, place, *parents, acl).await;
+            let made = create_parents(&self.client, place, CreateMode::Persistent, acl).await;
             match self.paths.moves() {
                 true => made.map_err(Error::for_bookkeeping_node)?,
                 false => made?,
@@ -572,7 +569,7 @@ impl ItemClaim {
             };
             match error.code() {
                 Some(ErrorCode::NoNode) if failed == 2 => {
-                    create_parents(&self.client, &self.paths.items, self.paths.parents, acl)
+                    create_parents(&self.client, &self.paths.items, CreateMode::Persistent, acl)
                         .await?;
                 }
                 Some(ErrorCode::NoNode) if failed == 1 => {
