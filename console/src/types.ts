@@ -421,6 +421,7 @@ export interface RecipeMember {
   id?: RawJson;
   name?: RawJson;
   node: string;
+  overlaps?: boolean;
   payload?: RawJson;
   place: number;
   port?: RawJson;

@@ -90,7 +90,7 @@ impl Drop for ClientCore {
 }
 
 fn default_setup(py: Python<'_>, names: &str) -> PyResult<RecipeOptions> {
-    setup(names, Data(None), AclList::default()).map_err(|error| error.raise(py))
+    setup(Some(names), Data(None), AclList::default()).map_err(|error| error.raise(py))
 }
 
 #[pymethods]
@@ -440,7 +440,7 @@ impl ClientCore {
         Ok(Events::new(Source::States(states), &self.call_mode))
     }
 
-    #[pyo3(signature = (kind, *paths, names="curator", data=Data(None), acl=AclList::default(), leases=1))]
+    #[pyo3(signature = (kind, *paths, names=None, data=Data(None), acl=AclList::default(), leases=1))]
     #[expect(
         clippy::too_many_arguments,
         reason = "they are keyword arguments in Python"
@@ -450,7 +450,7 @@ impl ClientCore {
         py: Python<'_>,
         kind: &str,
         paths: Vec<String>,
-        names: &str,
+        names: Option<&str>,
         data: Data,
         acl: AclList,
         leases: usize,

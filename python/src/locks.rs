@@ -139,13 +139,14 @@ impl LockSpec {
 
 /// The options common to all recipes.
 pub(crate) fn setup(
-    names: &str,
+    names: Option<&str>,
     data: Data,
     acl: AclList,
 ) -> Result<RecipeOptions, crate::error::CallError> {
-    let names: NamingConvention = names.parse()?;
     let data = data.0.unwrap_or_default();
-    Ok(RecipeOptions::default().names(names).data(data).acl(acl.0))
+    let mut setup = RecipeOptions::default().data(data).acl(acl.0);
+    setup.names = names.map(str::parse::<NamingConvention>).transpose()?;
+    Ok(setup)
 }
 
 #[pymethods]

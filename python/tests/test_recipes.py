@@ -213,3 +213,11 @@ def test_the_same_in_a_loop(zooid: Server) -> None:
                 assert await client.members("/workers") == {"one": b""}
 
     asyncio.run(main())
+
+
+def test_locks_and_elections_have_both_names_by_default(client: Client) -> None:
+    for path, recipe, curator in ("/both/lock", client.lock, "-lock-"), ("/both/leader", client.elect, "-latch-"):
+        with recipe(path):
+            names = client.children(path)
+            assert len(names) == 2 and curator in names[0] and "__lock__" in names[1]
+        assert client.children(path) == []

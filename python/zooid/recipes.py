@@ -35,14 +35,14 @@ class Holding[One, Several]:
         path: str,
         *,
         timeout: float | None = None,
-        names: str = "curator",
+        names: str | None = None,
         data: Data = None,
         acl: Rights = "world:anyone:cdrwa",
     ) -> One:
         """Return an exclusive lock: `with client.lock("/locks/report") as hold:`.
 
         `timeout`: the seconds after which `with` and `acquire()` raise LockTimeout.
-        `names`: the node naming scheme to interoperate with: `curator`, `kazoo` or `both`.
+        `names`: the node naming scheme to interoperate with: `curator`, `kazoo`, or by default `both`.
         `data`: shown to other clients by `waiting()`.
         """
         return self._one(timeout, "lock", path, names=names, data=data, acl=acl)
@@ -51,7 +51,7 @@ class Holding[One, Several]:
         self,
         *paths: str,
         timeout: float | None = None,
-        names: str = "curator",
+        names: str | None = None,
         data: Data = None,
         acl: Rights = "world:anyone:cdrwa",
     ) -> Several:
@@ -63,7 +63,7 @@ class Holding[One, Several]:
         path: str,
         *,
         timeout: float | None = None,
-        names: str = "curator",
+        names: str | None = None,
         data: Data = None,
         acl: Rights = "world:anyone:cdrwa",
     ) -> One:
@@ -75,7 +75,7 @@ class Holding[One, Several]:
         path: str,
         *,
         timeout: float | None = None,
-        names: str = "curator",
+        names: str | None = None,
         data: Data = None,
         acl: Rights = "world:anyone:cdrwa",
     ) -> One:
@@ -101,7 +101,7 @@ class Holding[One, Several]:
         name: str = "",
         *,
         timeout: float | None = None,
-        names: str = "curator",
+        names: str | None = None,
         acl: Rights = "world:anyone:cdrwa",
     ) -> One:
         """Return a leader election: `with client.elect("/app/leader", "host-1") as hold:`.

@@ -15,6 +15,7 @@ const HOLDER: Partial<Record<RecipeKind, string>> = { election: 'leader', queue:
 /** The state of the participant at an index. Only the first waiting candidate of an election is next. */
 export function status({ kind, members }: Pick<Recipe, 'kind' | 'members'>, index: number): string {
   if (members[index]?.holds) return HOLDER[kind] ?? 'holder';
+  if (members[index]?.overlaps) return 'may also hold';
   return kind === 'election' && members.findIndex(({ holds }) => !holds) === index ? 'next' : 'waiting';
 }
 
@@ -71,11 +72,14 @@ function Card({ recipe, isStale }: { recipe: Recipe; isStale: boolean }) {
         {recipe.by && `, ${recipe.by}`}
       </p>
       {recipe.members.length === 0 && <p class="pending">No participants.</p>}
+      {recipe.members.some(({ overlaps }) => overlaps) && (
+        <p class="notice">This lock probably has two holders, because Curator and kazoo ignore each other's nodes.</p>
+      )}
       <ol>
         {recipe.members.map((member, index) => (
           <li key={member.node} class={member.holds ? 'holds' : ''}>
             {member.holds !== undefined && (
-              <Badge level={member.holds && !isStale ? 'good' : 'calm'}>
+              <Badge level={member.overlaps ? 'warn' : member.holds && !isStale ? 'good' : 'calm'}>
                 {isStale && member.holds && 'last '}
                 {status(recipe, index)}
               </Badge>

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use zooid_client::internal::wait_if_denied;
 use zooid_client::{Client, Security, acl};
 use zooid_model::link::{END, LOCK, Record};
-use zooid_recipes::{Hold, Mutex, RecipeOptions};
+use zooid_recipes::{Hold, Mutex, NamingConvention, RecipeOptions};
 
 use crate::metrics::Metrics;
 use crate::mirror::{SupersededError, Target};
@@ -169,7 +169,10 @@ impl Supervisor {
             );
         }
         let host = rustix::system::uname();
-        let setup = RecipeOptions::default().acl(acl::read());
+        // Each node is counted as an instance.
+        let setup = RecipeOptions::default()
+            .names(NamingConvention::Curator)
+            .acl(acl::read());
         let setup = setup.data(&*host.nodename().to_string_lossy());
         let mutex = Mutex::with(&client, &format!("{node}/{LOCK}"), setup);
         self.metrics.lock().is_retrying = false;

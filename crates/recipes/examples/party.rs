@@ -59,12 +59,10 @@ enum Thing {
 
 async fn turns(servers: String, name: String, mut judge: Judge) -> Result<()> {
     let path = format!("/trial/{name}");
-    let names = match name.split('-').next() {
-        Some("kazoo") => NamingConvention::Kazoo,
-        Some("both") => NamingConvention::Both,
-        _ => NamingConvention::Curator,
+    let setup = match name.starts_with("kazoo-") {
+        true => RecipeOptions::default().names(NamingConvention::Kazoo),
+        false => RecipeOptions::default(),
     };
-    let setup = RecipeOptions::default().names(names);
     loop {
         let options = Options {
             session_timeout: SESSION,

@@ -53,14 +53,15 @@ impl Barrier {
     /// Closes the barrier. Does nothing if it is already closed.
     pub async fn close(&self) -> Result<(), Error> {
         let client = self.client.renew_session().await?;
-        let RecipeOptions {
-            acl, data, names, ..
-        } = &self.setup;
+        let RecipeOptions { acl, data, .. } = &self.setup;
         loop {
             let create = || client.create(&self.path, data.as_slice(), acl, CreateMode::Persistent);
             match with_retries(create).await {
                 Err(error) if error.is_no_node() => match parent(&self.path) {
-                    Some(above) => create_parents(&client, above, names.parents(), acl).await?,
+                    Some(above) => {
+                        create_parents(&client, above, self.setup.convention().parents(), acl)
+                            .await?
+                    }
                     None => return Err(error.into()),
                 },
                 Err(error) if error.code() != Some(ErrorCode::NodeExists) => {

@@ -234,7 +234,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Config<T> {
 
     /// Creates the node. Returns `false` if it already exists.
     async fn create(&self, client: &Client, data: &[u8]) -> Result<bool, Error> {
-        let RecipeOptions { acl, names, .. } = &self.setup;
+        let (acl, names) = (&self.setup.acl, self.setup.convention());
         loop {
             let create = || client.create(&self.path, data, acl, CreateMode::Persistent);
             match with_retries(create).await {

@@ -82,7 +82,7 @@ impl Counter {
             client: client.clone(),
             path: path.to_owned(),
             once: IdempotencyMarkers::alongside(path, &setup),
-            encoding: match setup.names {
+            encoding: match setup.convention() {
                 NamingConvention::Curator => CounterEncoding::Long,
                 NamingConvention::Kazoo => CounterEncoding::Text,
                 NamingConvention::Both => CounterEncoding::Int,
@@ -167,7 +167,8 @@ impl Counter {
                     Some(ErrorCode::NoNode) if found.is_some() => {}
                     Some(ErrorCode::NoNode) => match parent(&self.path) {
                         Some(above) => {
-                            create_parents(&client, above, self.setup.names.parents(), acl).await?;
+                            create_parents(&client, above, self.setup.convention().parents(), acl)
+                                .await?;
                         }
                         None => return Err(error.into()),
                     },

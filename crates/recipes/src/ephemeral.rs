@@ -92,7 +92,7 @@ impl EphemeralGuard {
             // those is gone.
             if error.is_no_node() && others.is_empty() {
                 let EphemeralSpec { client, parent, .. } = &own.spec;
-                create_parents(client, parent, setup.names.parents(), &setup.acl).await?;
+                create_parents(client, parent, setup.convention().parents(), &setup.acl).await?;
                 continue;
             }
             losses += 1;
@@ -221,6 +221,16 @@ async fn remove(wanted: &EphemeralSpec, nodes: &CreationState) -> Result<(), Err
             &found
         }
     };
+    if nodes.len() > 1 {
+        // One transaction wakes the next waiter once. If it fails, as when one node is gone, each is deleted alone.
+        let deletes: Vec<Op<'_>> = nodes
+            .iter()
+            .map(|node| Op::delete(&node.path, None))
+            .collect();
+        if wanted.client.multi(&deletes).await.is_ok() {
+            return Ok(());
+        }
+    }
     for node in nodes {
         delete(&wanted.client, &node.path).await?;
     }

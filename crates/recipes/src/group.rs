@@ -84,7 +84,7 @@ impl Group {
     /// Fails if the ID is not a valid path component, or if the servers reject the node.
     pub async fn join(&self, id: &str) -> Result<Membership, Error> {
         let mut setup = self.setup.clone();
-        let name = match setup.names {
+        let name = match setup.convention() {
             NamingConvention::Curator => id.to_owned(),
             NamingConvention::Kazoo | NamingConvention::Both => {
                 setup.data = id.as_bytes().to_vec();
@@ -131,7 +131,7 @@ impl Group {
                 let name = name(&path).to_owned();
                 let is_party = name.contains(PARTY);
                 let data = node.data.unwrap_or_default();
-                let id = match self.setup.names {
+                let id = match self.setup.convention() {
                     NamingConvention::Kazoo if !is_party => return None,
                     NamingConvention::Kazoo | NamingConvention::Both if is_party => {
                         String::from_utf8_lossy(&data).into_owned()

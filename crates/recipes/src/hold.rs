@@ -160,7 +160,7 @@ impl Hold {
 
     /// Returns the path of the hold's node. Deleting the node breaks the hold.
     ///
-    /// With [`NamingConvention::Both`](crate::NamingConvention::Both), there is a second node with kazoo's name, and
+    /// By default, a lock or an election has a second node with kazoo's name, and
     /// deleting that also breaks the hold.
     pub fn path(&self) -> &str {
         &self.ephemeral.node().path

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use zooid_client::{Client, Error};
 
 use crate::cache::ServingMode;
+pub use crate::layout::{Namings, OverlapDetector};
 use crate::{Change, Changes, TreeCache};
 
 /// Like [`TreeCache::to_depth`], but also reloads periodically, to notice the changes whose events an ACL has suppressed.

@@ -54,6 +54,43 @@ pub(crate) fn is_contender(name: &str) -> bool {
         .any(|label| label.matches(name))
 }
 
+/// The names that a participant of a lock or an election has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Namings {
+    /// It has a node with Curator's name.
+    pub curator: bool,
+    /// It has a node with kazoo's name.
+    pub kazoo: bool,
+}
+
+/// Finds the participants that must wait, but whose library sees no reason to.
+#[derive(Debug, Default)]
+pub struct OverlapDetector {
+    all: Namings,
+    writers: Namings,
+}
+
+impl OverlapDetector {
+    /// Takes the next participant in queue order, and returns whether it is one of those.
+    pub fn add(&mut self, own: Namings, is_reader: bool) -> bool {
+        let blockers = if is_reader { self.writers } else { self.all };
+        let is_seen = own.curator && blockers.curator || own.kazoo && blockers.kazoo;
+        for earlier in [&mut self.all]
+            .into_iter()
+            .chain((!is_reader).then_some(&mut self.writers))
+        {
+            earlier.curator |= own.curator;
+            earlier.kazoo |= own.kazoo;
+        }
+        blockers != Namings::default() && !is_seen
+    }
+}
+
+/// Returns whether the node of a lock or an election has kazoo's name.
+pub(crate) fn is_kazoo(name: &str) -> bool {
+    stem(name).is_some_and(|stem| stem.ends_with(LOCK.kazoo) || stem.ends_with(READ.kazoo))
+}
+
 /// Lists a node's children. A missing node has none.
 pub(crate) async fn children(client: &Client, path: &str) -> Result<Vec<String>, Error> {
     match with_retries(|| client.get_children(path)).await {

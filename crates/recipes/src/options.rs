@@ -8,7 +8,8 @@ use zooid_client::{Acl, CreateMode, acl};
 use crate::error::Error;
 
 /// The naming convention for a recipe's nodes. Zooid's locks wait for nodes of either convention, but
-/// Curator and kazoo recognise only their own.
+/// Curator and kazoo recognise only their own. Unless [`RecipeOptions`] names one, locks and elections
+/// use both, and the other recipes use Curator's.
 ///
 /// ```
 /// use zooid_recipes::NamingConvention;
@@ -75,8 +76,8 @@ impl FromStr for NamingConvention {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecipeOptions {
-    /// The naming convention.
-    pub names: NamingConvention,
+    /// The naming convention, or `None` for the recipe's default.
+    pub names: Option<NamingConvention>,
     /// The ACL of the nodes and of any parents created. All participants must be able to read the
     /// nodes, and to create and delete them under the parent.
     pub acl: Vec<Acl<'static>>,
@@ -92,7 +93,7 @@ pub struct RecipeOptions {
 impl Default for RecipeOptions {
     fn default() -> RecipeOptions {
         RecipeOptions {
-            names: NamingConvention::default(),
+            names: None,
             acl: acl::open().to_vec(),
             data: Vec::new(),
             aside: String::new(),
@@ -104,7 +105,7 @@ impl RecipeOptions {
     /// Sets the naming convention.
     #[must_use]
     pub fn names(mut self, names: NamingConvention) -> RecipeOptions {
-        self.names = names;
+        self.names = Some(names);
         self
     }
 
@@ -128,6 +129,12 @@ impl RecipeOptions {
     pub fn aside(mut self, path: impl Into<String>) -> RecipeOptions {
         self.aside = path.into();
         self
+    }
+
+    /// Returns the convention of a recipe other than a lock or an election. It also decides the type
+    /// of all parent nodes, so that locks per key leave none by default.
+    pub(crate) fn convention(&self) -> NamingConvention {
+        self.names.unwrap_or_default()
     }
 
     /// Returns the path of a bookkeeping node for the recipe at `path`, outside the recipe's

@@ -427,7 +427,8 @@ impl PersistentNodeTask {
         match self.client.create(&self.path, data, acl, mode).await {
             Err(error) if error.is_no_node() => match parent(&self.path) {
                 Some(above) => {
-                    create_parents(&self.client, above, self.setup.names.parents(), acl).await
+                    create_parents(&self.client, above, self.setup.convention().parents(), acl)
+                        .await
                 }
                 None => Err(error.into()),
             },

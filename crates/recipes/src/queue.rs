@@ -73,7 +73,7 @@ impl Queue {
 
     /// Like [`Queue::new`], but with a custom [`RecipeOptions`].
     pub fn with(client: &Client, path: &str, setup: RecipeOptions) -> Queue {
-        let kind = match setup.names {
+        let kind = match setup.convention() {
             NamingConvention::Curator => Some(QueueKind::Simple),
             NamingConvention::Kazoo => Some(QueueKind::Locking),
             NamingConvention::Both => None,

@@ -49,12 +49,12 @@ impl Semaphore {
 
     /// Like [`Semaphore::new`], but with a custom [`RecipeOptions`].
     pub fn with(client: &Client, path: &str, leases: usize, setup: RecipeOptions) -> Semaphore {
-        let (line, place) = match setup.names {
+        let (line, place) = match setup.convention() {
             NamingConvention::Kazoo => (format!("{path}-__lock__"), path.to_owned()),
             _ => (join(path, "locks"), join(path, LEASES)),
         };
         Semaphore {
-            line: WaitQueue::new(client, &line, setup.clone(), LOCK),
+            line: WaitQueue::new(client, &line, setup.clone().names(setup.convention()), LOCK),
             client: client.clone(),
             path: path.to_owned(),
             limit: leases,
@@ -130,7 +130,7 @@ impl Semaphore {
     /// Creates a lease node and, if `waits` is set, waits until the count is within the limit.
     /// Returns `None` if no lease was free or another client deleted the node.
     async fn lease(&self, waits: bool) -> Result<Option<Hold>, Error> {
-        let (name, sequential) = match self.setup.names {
+        let (name, sequential) = match self.setup.convention() {
             NamingConvention::Kazoo => (hex(), false),
             _ => (format!("_c_{}-lease-", uuid()), true),
         };
@@ -180,7 +180,7 @@ impl Semaphore {
         let (client, path) = (&self.client, &self.path);
         let names = layout::children(client, path).await?;
         layout::reject_contenders(path, &names)?;
-        match self.setup.names {
+        match self.setup.convention() {
             NamingConvention::Kazoo => layout::reject_curator_leases(client, path, &names).await,
             _ => layout::reject_kazoo_leases(client, path, &names).await,
         }
@@ -193,7 +193,7 @@ impl Semaphore {
             let path = self.path.clone();
             Err(Error::Misuse { path, problem })
         };
-        match self.setup.names {
+        match self.setup.convention() {
             _ if self.limit == 0 => {
                 return misuse("a semaphore needs at least one lease");
             }

@@ -11,7 +11,7 @@ use crate::ephemeral::{
 };
 use crate::error::Error;
 use crate::hold::{Hold, REVOKE};
-use crate::layout::{self, NodeNamePrefix, READ};
+use crate::layout::{self, Namings, NodeNamePrefix, OverlapDetector, READ};
 use crate::options::{NamingConvention, RecipeOptions};
 
 /// The wait queue at one path.
@@ -48,6 +48,9 @@ pub struct LockParticipant {
     pub fence: i64,
     /// Whether the participant is a holder rather than a waiter.
     pub holds: bool,
+    /// Whether the participant should wait, but probably does not: its library does not recognise the
+    /// names of the earlier nodes.
+    pub overlaps: bool,
 }
 
 impl WaitQueue {
@@ -164,9 +167,21 @@ impl WaitQueue {
         let names = self.names().await?;
         let paths = in_order(&names).into_iter().take(most);
         let paths = paths.map(|(_, name)| join(&self.path, name)).collect();
-        let mut all = waiting(&self.client, paths).await?;
+        let nodes = waiting(&self.client, paths).await?;
+        let (mut all, mut detector) = (Vec::new(), OverlapDetector::default());
         // With `NamingConvention::Both`, one participant has two nodes.
-        all.dedup_by_key(|one: &mut LockParticipant| (one.session, one.fence));
+        for own in nodes.chunk_by(|a, b| (a.session, a.fence) == (b.session, b.fence)) {
+            let has = |is_kazoo| own.iter().any(|it| layout::is_kazoo(it.name()) == is_kazoo);
+            let namings = Namings {
+                curator: has(false),
+                kazoo: has(true),
+            };
+            let overlaps = detector.add(namings, READ.matches(own[0].name()));
+            all.push(LockParticipant {
+                overlaps,
+                ..own[0].clone()
+            });
+        }
         let readers = all
             .iter()
             .take_while(|one| READ.matches(one.name()))
@@ -180,7 +195,7 @@ impl WaitQueue {
     /// Joins the queue. Also returns the children as listed immediately afterwards.
     async fn enqueue(&self) -> Result<(EphemeralGuard, Vec<String>), Error> {
         let NodeNamePrefix { curator, kazoo } = self.label;
-        let names = match self.setup.names {
+        let names = match self.setup.names.unwrap_or(NamingConvention::Both) {
             NamingConvention::Curator => vec![format!("_c_{}-{curator}", uuid())],
             NamingConvention::Kazoo => vec![format!("{}{kazoo}", hex())],
             // Curator treats the second node as foreign and sorts it by its first letter, after all
@@ -292,6 +307,7 @@ impl LockParticipant {
             since_ms: stat.ctime,
             fence: stat.czxid,
             holds: false,
+            overlaps: false,
         }
     }
 

@@ -26,7 +26,7 @@ THINGS = {
     "kazoo-read-write": ("kazoo", "ours"),
     "kazoo-semaphore": ("kazoo", "ours"),
     "both-curator-mutex": ("curator", "ours"),
-    "both-kazoo-mutex": ("kazoo", "ours"),
+    "both-kazoo-mutex": ("kazoo", "ours", "script"),
     "barrier": ("curator", "kazoo", "ours"),
     "meeting": ("curator", "kazoo", "ours"),
     "queue": ("curator", "ours"),
@@ -35,7 +35,7 @@ THINGS = {
     "own-barrier": ("ours",),
     "own-meeting": ("ours",),
 }
-"""Each is a node below /trial, and who shares it. The first word says which names ours use where they are not Curator's."""
+"""Each is a node below /trial, and who shares it. Ours use their default names, or kazoo's if that is the first word."""
 SHORT = ("mutex", "latch", "read-write", "semaphore", "both-curator-mutex", "both-kazoo-mutex", "own-queue", "own-barrier",
          "own-meeting")
 """What the default run has. The others take longer, since Curator and kazoo have faults of their own

@@ -410,7 +410,10 @@ const CHECKS = {
     await card.locator('.holds a').click();
     await page.getByRole('link', { name: '/locks/deploy', exact: true }).waitFor();
     const nodes = page.locator('.card', { hasText: 'Ephemeral nodes' });
-    await nodes.getByRole('link', { name: /^.locks.deploy./ }).waitFor();
+    await nodes
+      .getByRole('link', { name: /^.locks.deploy./ })
+      .first()
+      .waitFor();
     await end(second);
   },
 
@@ -465,7 +468,7 @@ const CHECKS = {
     await open('#/recipes?below=/locks');
     await logInAsAdministrator(page);
     await page.locator('.recipe', { hasText: '/locks/brief' }).locator('.holds a').click();
-    await page.locator('.card', { hasText: 'Ephemeral nodes' }).getByRole('link').click();
+    await page.locator('.card', { hasText: 'Ephemeral nodes' }).getByRole('link').first().click();
     await page.locator('.facts div', { hasText: 'Ephemeral owner' }).getByRole('link').click();
     const history = page.getByRole('region', { name: 'Session history' });
     await history.locator('.badge', { hasText: 'live' }).waitFor();

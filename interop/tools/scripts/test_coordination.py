@@ -427,3 +427,16 @@ def test_queues_are_persistent_and_the_parents_of_locks_are_containers(tool: Too
     tree = tool.run("lock", "/types/locks/key", "--", ZOOID, "cli", "export", "/types")
     containers = [node["path"] for node in map(json.loads, tree.splitlines()) if node.get("container")]
     same(containers, ["/types/locks", "/types/locks/key"])
+
+
+@pooled
+def test_a_default_lock_has_both_names_and_a_listing_flags_two_holders(tool: Tool) -> None:
+    holder = tool.start("lock", "/two/default", "cat", stdin=subprocess.PIPE)
+    tool.until_line("/two/default", 1)
+    names = tool.children("/two/default")
+    require("-lock-" in names and "__lock__" in names, names)
+    tool.end(holder, give=b"")
+    for name in ("_c_0-lock-0000000001", "0__lock__0000000002", "1__lock__0000000003"):
+        tool.run("create", "-p", f"/two/mixed/{name}")
+    same([one["overlaps"] for one in tool.line("/two/mixed")], [False, True, False])
+    require("two holders" in tool.complaints, tool.complaints)

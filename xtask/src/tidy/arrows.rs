@@ -152,7 +152,7 @@ pub(super) const LAYERS: &[Layer] = &[
                 "store", "tls"],
             "the connection flags, variables and contexts of both binaries; the only library that uses clap"),
         ordinary("server", &["backup", "client", "config", "health", "history", "http", "model", "node", "probe",
-                "proto", "runtime", "store", "tls", "tree", "zab"],
+                "proto", "recipes", "runtime", "store", "tls", "tree", "zab"],
             "the runtime plus the HTTP application: AdminServer, `/v1`, console")
             .tests_use(&["ports"]),
         ordinary("cli", &["allocator", "backup", "bench", "client", "config", "dns", "health", "history", "http", "link", "model", "mount", "node", "ops", "options", "probe", "proto", "recipes",

@@ -1,6 +1,6 @@
 //! `GET /v1/recipes`: locks, elections, queues, groups and services, recognised by their node names.
 
-use super::common::{RawJson, present};
+use super::common::{RawJson, is_false, present};
 use crate::id::HexId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -57,7 +57,7 @@ pub struct Recipe {
     pub members: Vec<RecipeMember>,
 }
 
-/// A participant of a recipe. A caller that may not read its node sees only `node`, `place` and `holds`.
+/// A participant of a recipe. A caller that may not read its node sees only `node`, `place`, `holds` and `overlaps`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecipeMember {
     /// Its node.
@@ -69,6 +69,9 @@ pub struct RecipeMember {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub holds: Option<bool>,
+    /// Set if it should wait, but probably holds too: Curator and kazoo ignore each other's nodes.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub overlaps: bool,
     /// When the node was created, Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -157,7 +157,7 @@ impl DoubleBarrier {
     }
 
     async fn create_member_node(&self, client: &Client) -> Result<EphemeralGuard, Error> {
-        let name = match self.setup.names {
+        let name = match self.setup.convention() {
             NamingConvention::Kazoo => hex(),
             NamingConvention::Curator | NamingConvention::Both => uuid(),
         };

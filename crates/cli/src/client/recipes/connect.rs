@@ -27,10 +27,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 // Flatten this last, because it starts the "Connection" heading.
 #[derive(Args)]
 pub(super) struct RecipeConnectionArgs {
-    /// Use the node names of this client library. Semaphores and queues do not support both.
-    #[arg(long, value_name = "LIBRARY", default_value = "curator",
+    /// Use the node names of this client library. Semaphores and queues do not support both [default: both for lock and
+    /// elect, otherwise curator].
+    #[arg(long, value_name = "LIBRARY",
           value_parser = PossibleValuesParser::new(["curator", "kazoo", "both"]).try_map(|name| name.parse::<NamingConvention>()))]
-    names: NamingConvention,
+    names: Option<NamingConvention>,
     #[command(flatten)]
     connection: TargetArgs,
     /// Older name of --session-timeout. It does not limit the time to wait [default: 30s].
@@ -82,7 +83,9 @@ impl RecipeConnectionArgs {
     /// Returns the recipe settings. `data` identifies this participant and defaults to the host name.
     pub(super) fn setup(&self, data: Option<&str>) -> RecipeOptions {
         let data = data.map_or_else(host_name, str::to_owned);
-        RecipeOptions::default().names(self.names).data(data)
+        let mut setup = RecipeOptions::default().data(data);
+        setup.names = self.names;
+        setup
     }
 }
 

@@ -105,10 +105,12 @@ impl RegisterArgs {
             }
             let data = self.data.as_deref().unwrap_or_default();
             let setup = self.server.setup(Some(data));
-            if !data.is_empty() && setup.names != NamingConvention::Curator {
-                print_error(&format!(
-                    "zooid: ignoring --data: with --names {}, kazoo expects a member's data to be its name",
+            if !data.is_empty()
+                && let Some(names @ (NamingConvention::Kazoo | NamingConvention::Both)) =
                     setup.names
+            {
+                print_error(&format!(
+                    "zooid: ignoring --data: with --names {names}, kazoo expects a member's data to be its name"
                 ));
             }
             let group = Group::with(client, &self.path, setup);

@@ -200,6 +200,12 @@ impl LockRequest<'_> {
                     .collect::<String>(),
             )?,
         }
+        if line.iter().any(|one| one.overlaps) {
+            print_error(
+                "zooid: warning: this lock probably has two holders, because kazoo's and Curator's node names ignore each other. \
+                 Use only one of those libraries on a path, and Zooid 0.2 or later without --names",
+            );
+        }
         Ok(Termination::Exited(0))
     }
 
@@ -321,6 +327,7 @@ struct ParticipantJson {
     holds: bool,
     id: String,
     node: String,
+    overlaps: bool,
     session: HexId,
     since: String,
 }
@@ -332,6 +339,7 @@ impl From<&LockParticipant> for ParticipantJson {
             holds: waiting.holds,
             id: String::from_utf8_lossy(&waiting.data).into_owned(),
             node: waiting.path.clone(),
+            overlaps: waiting.overlaps,
             session: waiting.session.into(),
             since: super::format_time(waiting.since_ms),
         }
@@ -340,7 +348,11 @@ impl From<&LockParticipant> for ParticipantJson {
 
 impl ParticipantJson {
     fn line(&self) -> String {
-        let state = if self.holds { "holds" } else { "waits" };
+        let state = match (self.holds, self.overlaps) {
+            (true, _) => "holds",
+            (_, true) => "may also hold",
+            _ => "waits",
+        };
         format!("{state}  {}  {}\n", self.since, shown(&self.id))
     }
 }

@@ -290,7 +290,9 @@ fn a_holder_that_may_not_be_read_is_an_error_and_no_hang() {
                 .unwrap();
         }
         client.add_auth("digest", b"ann:secret").await.unwrap();
-        let setup = RecipeOptions::default().acl(acl::creator());
+        let setup = RecipeOptions::default()
+            .names(NamingConvention::Curator)
+            .acl(acl::creator());
         let hold = Mutex::with(&client, PATH, setup).lock().await.unwrap();
         let refused = Mutex::new(&other, PATH).lock().await.unwrap_err();
         let Error::Client(error) = refused else {

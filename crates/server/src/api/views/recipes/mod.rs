@@ -174,14 +174,13 @@ impl<'a> RecipeScan<'a> {
                     self.is_complete = false;
                 } else {
                     budget -= cost;
-                    let before = found.queue.len();
-                    found.queue.add(name, is_permits);
+                    let takes_part = found.queue.add(name, child.stat().czxid, is_permits);
                     match keep {
                         ChildSelection::WholeQueue => {}
                         ChildSelection::First { .. } if has_children => {
                             found.below.push(join(path, name))
                         }
-                        ChildSelection::First { .. } if found.queue.len() == before => {
+                        ChildSelection::First { .. } if !takes_part => {
                             found.others.push(name.to_owned());
                             found.other_count += 1;
                         }
@@ -252,9 +251,9 @@ impl<'a> RecipeScan<'a> {
         };
         let above = above.or(taken.as_ref().and(path.strip_suffix("/entries")));
         let mut members = Vec::new();
-        for (at, place) in directory.queue.participants().enumerate() {
+        for (at, place) in directory.queue.participants().take(MAX_SHOWN).enumerate() {
             let mut shown = self.member(&tree(), path, place.name, at);
-            shown.holds = place.holds;
+            (shown.holds, shown.overlaps) = (place.holds, place.overlaps);
             if let Some(taken) = &taken {
                 // The owner of the marker processes the item.
                 let tree = tree();
@@ -272,7 +271,7 @@ impl<'a> RecipeScan<'a> {
         if let Some(waiting) = waiting
             && let Some(directory) = self.directory(&waiting, ChildSelection::First { budget: 0 })
         {
-            for (at, place) in directory.queue.participants().enumerate() {
+            for (at, place) in directory.queue.participants().take(MAX_SHOWN).enumerate() {
                 let mut shown = self.member(&tree(), &waiting, place.name, total + at);
                 shown.holds = Some(false);
                 self.add(&mut members, shown);

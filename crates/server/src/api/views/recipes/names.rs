@@ -1,6 +1,9 @@
 //! Recognises the node names of Curator's and kazoo's recipes. Zooid's recipes use the same names.
 
+use std::collections::HashMap;
+
 use zooid_model::api::recipes::RecipeKind;
+use zooid_recipes::internal::{Namings, OverlapDetector};
 
 /// The role of a participant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,15 +47,17 @@ struct Entry {
     name: String,
     role: Role,
     by: &'static str,
+    czxid: i64,
 }
 
 impl Entry {
-    fn read(name: &str) -> Option<Entry> {
+    fn read(name: &str, czxid: i64) -> Option<Entry> {
         let entry = |place: &str, role, by| Entry {
             sort_key: place.to_owned(),
             name: name.to_owned(),
             role,
             by,
+            czxid,
         };
         for (start, by) in ITEMS {
             if let Some(rest) = name.strip_prefix(start)
@@ -105,6 +110,10 @@ pub(in crate::api::views) struct WaitQueue {
     /// Entries that [`WaitQueue::truncate`] has dropped.
     dropped: usize,
     has_reader: bool,
+    /// The names of a lock's participants, by `czxid`. One transaction creates both nodes of one of Zooid's.
+    namings: HashMap<i64, Namings>,
+    /// The number of participants with two nodes.
+    pairs: usize,
 }
 
 /// A participant and its state.
@@ -113,12 +122,14 @@ pub(in crate::api::views) struct Participant<'l> {
     pub(in crate::api::views) name: &'l str,
     /// Whether it holds the lock, lease or leadership; `None` in recipes without waiting.
     pub(in crate::api::views) holds: Option<bool>,
+    /// Whether it should wait, but its library does not recognise the earlier nodes.
+    pub(in crate::api::views) overlaps: bool,
 }
 
 impl WaitQueue {
-    /// Adds a child, if it takes part. `counts`: the parent holds a number, as that of kazoo's semaphores does, whose
+    /// Adds a child, and returns whether it takes part. `counts`: the parent holds a number, as that of kazoo's semaphores does, whose
     /// leases have no mark.
-    pub(in crate::api::views) fn add(&mut self, name: &str, counts: bool) {
+    pub(in crate::api::views) fn add(&mut self, name: &str, czxid: i64, counts: bool) -> bool {
         let lease = || {
             let is_lease = counts && name.len() == 32 && unprotected(name).is_empty();
             is_lease.then(|| Entry {
@@ -126,12 +137,25 @@ impl WaitQueue {
                 name: name.to_owned(),
                 role: Role::Lease,
                 by: KAZOO,
+                czxid,
             })
         };
-        if let Some(entry) = Entry::read(name).or_else(lease) {
-            self.has_reader |= entry.role == Role::Read;
-            self.entries.push(entry);
+        let Some(entry) = Entry::read(name, czxid).or_else(lease) else {
+            return false;
+        };
+        if matches!(
+            entry.role,
+            Role::Lock | Role::Write | Role::Read | Role::Leader
+        ) {
+            let own = self.namings.entry(czxid).or_default();
+            let before = *own;
+            own.curator |= entry.by == CURATOR;
+            own.kazoo |= entry.by == KAZOO;
+            self.pairs += usize::from(*own != before && own.curator && own.kazoo);
         }
+        self.has_reader |= entry.role == Role::Read;
+        self.entries.push(entry);
+        true
     }
 
     /// Upper bound of the memory that the entry for a name takes, bytes.
@@ -139,8 +163,9 @@ impl WaitQueue {
         size_of::<Entry>() + 2 * name.len()
     }
 
-    /// Keeps the first `count` entries in order, and only counts the others.
-    pub(super) fn truncate(&mut self, count: usize) {
+    /// Keeps at least the first `participants`, and only counts the others.
+    pub(super) fn truncate(&mut self, participants: usize) {
+        let count = 2 * participants;
         self.sort();
         self.dropped += self.entries.len().saturating_sub(count);
         self.entries.truncate(count);
@@ -153,7 +178,7 @@ impl WaitQueue {
     }
 
     pub(in crate::api::views) fn len(&self) -> usize {
-        self.entries.len() + self.dropped
+        self.entries.len() + self.dropped - self.pairs
     }
 
     /// The kind of recipe and its library; `None` without participants.
@@ -173,8 +198,11 @@ impl WaitQueue {
 
     /// The participants, in order.
     pub(in crate::api::views) fn participants(&self) -> impl Iterator<Item = Participant<'_>> {
-        let mut has_writer = false;
-        self.entries.iter().enumerate().map(move |(at, one)| {
+        let (mut has_writer, mut detector) = (false, OverlapDetector::default());
+        let namings = |one: &Entry| self.namings.get(&one.czxid).copied();
+        let firsts = (self.entries.iter())
+            .filter(move |one| one.by == CURATOR || !namings(one).is_some_and(|it| it.curator));
+        firsts.enumerate().map(move |(at, one)| {
             let holds = match one.role {
                 Role::Lock | Role::Write | Role::Leader => Some(at == 0),
                 Role::Read => Some(!has_writer),
@@ -185,6 +213,7 @@ impl WaitQueue {
             Participant {
                 name: &one.name,
                 holds,
+                overlaps: namings(one).is_some_and(|own| detector.add(own, one.role == Role::Read)),
             }
         })
     }
@@ -199,7 +228,9 @@ mod tests {
 
     fn queue(names: &[String]) -> WaitQueue {
         let mut queue = WaitQueue::default();
-        names.iter().for_each(|name| queue.add(name, false));
+        for (czxid, name) in (1..).zip(names) {
+            queue.add(name, czxid, false);
+        }
         queue.sort();
         queue
     }
@@ -270,6 +301,29 @@ mod tests {
         ] {
             assert_eq!(queue(&[name.to_owned()]).kind(), None, "{name}");
         }
+    }
+
+    #[test]
+    fn two_nodes_of_one_transaction_are_one_participant() {
+        let mut queue = WaitQueue::default();
+        for (name, czxid) in [
+            (format!("_c_{UUID}-lock-0000000001"), 1),
+            (format!("{HEX}__lock__0000000002"), 2),
+            (format!("{HEX}__lock__0000000004"), 3),
+            (format!("_c_{UUID}-lock-0000000003"), 3),
+            (format!("{HEX}__lock__0000000005"), 4),
+        ] {
+            queue.add(&name, czxid, false);
+        }
+        queue.sort();
+        let found = queue
+            .participants()
+            .map(|it| (&it.name[it.name.len() - 1..], it.overlaps));
+        assert_eq!(
+            Vec::from_iter(found),
+            [("1", false), ("2", true), ("3", false), ("5", false)]
+        );
+        assert_eq!(queue.len(), 4);
     }
 
     #[test]
