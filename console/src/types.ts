@@ -425,6 +425,7 @@ export interface RecipeMember {
   payload?: RawJson;
   place: number;
   port?: RawJson;
+  serves?: boolean;
   session?: HexId | null;
   since_ms?: number;
   ssl_port?: RawJson;
@@ -514,6 +515,7 @@ export interface ServiceInstance {
   name: RawJson;
   payload: RawJson;
   port: RawJson;
+  serves?: boolean;
   ssl_port: RawJson;
 }
 

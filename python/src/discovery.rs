@@ -282,7 +282,7 @@ pub(crate) struct PyProvider {
 
 #[pymethods]
 impl PyProvider {
-    /// Select an enabled instance. Raise `NoInstanceError` if there is none.
+    /// Select an enabled instance that Spring has not drained. Raise `NoInstanceError` if there is none.
     fn choose(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let (provider, name) = (self.provider.get()?.clone(), self.name.clone());
         self.call_mode.run(py, async move {

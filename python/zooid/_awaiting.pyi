@@ -255,7 +255,7 @@ class AsyncProvider:
     """A client-side load balancer over the instances of one service."""
 
     def choose(self) -> Call[Choice]:
-        """Select an enabled instance. Raise `NoInstanceError` if there is none."""
+        """Select an enabled instance that Spring has not drained. Raise `NoInstanceError` if there is none."""
 
     def instances(self) -> Call[list[Instance]]:
         """Return all instances, including disabled ones."""

@@ -491,7 +491,7 @@ class Provider:
     """A client-side load balancer over the instances of one service."""
 
     def choose(self) -> Choice:
-        """Select an enabled instance. Raise `NoInstanceError` if there is none."""
+        """Select an enabled instance that Spring has not drained. Raise `NoInstanceError` if there is none."""
 
     def instances(self) -> list[Instance]:
         """Return all instances, including disabled ones."""

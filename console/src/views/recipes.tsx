@@ -84,6 +84,7 @@ function Card({ recipe, isStale }: { recipe: Recipe; isStale: boolean }) {
                 {status(recipe, index)}
               </Badge>
             )}
+            {member.serves === false && <Badge level="calm">out of service</Badge>}
             <Participant member={member} />
             {typeof member.since_ms === 'number' && (
               <span class="quiet-text">

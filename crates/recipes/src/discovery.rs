@@ -6,7 +6,7 @@ mod provider;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use zooid_client::Client;
+use zooid_client::{Client, ErrorCode};
 
 use crate::cache::Node;
 use crate::ephemeral::{EphemeralGuard, EphemeralSpec, join, with_retries};
@@ -109,6 +109,31 @@ impl Discovery {
         Ok(registration)
     }
 
+    /// Fails for a payload that would break Spring Cloud's lookups of the whole service.
+    async fn check_payload(&self, instance: &Instance) -> Result<(), Error> {
+        if instance.payload.as_deref().is_none_or(|it| it == "null")
+            || instance.has_spring_payload()
+        {
+            return Ok(());
+        }
+        let others = match self.instances(&instance.name).await {
+            // A client may be allowed to register, but not to look others up.
+            Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth) => Vec::new(),
+            others => others?,
+        };
+        if others
+            .iter()
+            .any(|other| other.id != instance.id && other.has_spring_payload())
+        {
+            return Err(Error::Misuse {
+                path: join(&self.path, &instance.name),
+                problem: "this service has Spring Cloud instances, and Spring fails on any other payload: omit the payload (--data), or use \
+                          {\"@class\":\"org.springframework.cloud.zookeeper.discovery.ZookeeperInstance\",\"metadata\":{\"KEY\":\"VALUE\"}}",
+            });
+        }
+        Ok(())
+    }
+
     async fn begin(
         &self,
         mut instance: Instance,
@@ -122,6 +147,7 @@ impl Discovery {
                 });
             }
         }
+        self.check_payload(&instance).await?;
         if instance.registered_ms == 0 {
             let since = SystemTime::now()
                 .duration_since(UNIX_EPOCH)

@@ -95,7 +95,7 @@ fn services(pass: &mut RenderPass, path: &str) -> Result<Option<Value>, Error> {
     let mut services = Vec::new();
     for (path, node) in children {
         match parse(&node) {
-            Ok(instance) if instance.enabled => services.push(Value::from(Serde(Service {
+            Ok(instance) if instance.is_serving() => services.push(Value::from(Serde(Service {
                 uri: instance.uri(),
                 payload: instance.read_payload(),
                 name: instance.name,

@@ -25,7 +25,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serve registered services over DNS.
 ///
-/// SERVICE.ZONE resolves to the addresses of all enabled instances, and _SERVICE._tcp.ZONE adds their ports (SRV). It serves
+/// SERVICE.ZONE resolves to the addresses of all serving instances, and _SERVICE._tcp.ZONE adds their ports (SRV). It serves
 /// services registered by Curator, Spring Cloud and zooid register. Queries for other zones are refused, not forwarded.
 ///
 /// An instance registered by host name gets a CNAME. systemd-resolved follows it, but dnsmasq and the CoreDNS forward plugin

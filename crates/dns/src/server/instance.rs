@@ -1,13 +1,15 @@
 //! Converts a registered service instance to its DNS records.
 
+use std::collections::BTreeMap;
+
 use crate::{Host, Instance, Name};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 /// Limits on the TXT strings of one instance.
 const MAX_TXT_STRINGS: usize = 20;
 const MAX_TXT_BYTES: usize = 255;
 
-/// Reads the data of a node. Returns `None` for a disabled instance.
+/// Reads the data of a node. Returns `None` for an instance that does not serve.
 ///
 /// # Errors
 /// The data is not an instance, or has no valid address.
@@ -15,23 +17,21 @@ pub(super) fn read(data: &[u8], default_domain: Option<&Name>) -> Result<Option<
     let registered = zooid_recipes::Instance::from_json(data);
     let registered =
         registered.map_err(|error| format!("it cannot be read as an instance: {error}"))?;
-    if !registered.enabled {
+    if !registered.is_serving() {
         return Ok(None);
     }
     let address = registered.address.as_deref().ok_or("it has no address")?;
-    let payload: Value = registered.read_payload().unwrap_or_default();
-    let number = |name| {
-        let value = member(&payload, name)?;
-        let number = value
-            .as_u64()
-            .or_else(|| value.as_str()?.trim().parse().ok())?;
+    let scalars = scalars(registered.payload.as_deref().unwrap_or("null"));
+    let number = |wanted| {
+        let (_, value) = scalars.iter().find(|(name, _)| name == wanted)?;
+        let number: u64 = value.trim().parse().ok()?;
         Some(u16::try_from(number).unwrap_or(u16::MAX))
     };
     let mut text = vec![format!("id={}", registered.id)];
     if let (Some(_), Some(port)) = (registered.port, registered.ssl_port) {
         text.push(format!("tls-port={port}"));
     }
-    append_txt(&payload, &mut text);
+    append_txt(&scalars, &mut text);
     text.retain(|string| string.len() <= MAX_TXT_BYTES);
     text.truncate(MAX_TXT_STRINGS);
     let mut instance = Instance::new(Host::parse(address, default_domain)?);
@@ -42,29 +42,37 @@ pub(super) fn read(data: &[u8], default_domain: Option<&Name>) -> Result<Option<
     Ok(Some(instance))
 }
 
-/// Returns a field of the payload, or of its `metadata` object, which Spring Cloud uses.
-fn member<'a>(payload: &'a Value, name: &str) -> Option<&'a Value> {
-    payload
-        .get(name)
-        .or_else(|| payload.get("metadata")?.get(name))
+/// Returns the scalar fields of the payload, then those of its `metadata`, which Spring Cloud uses. Numbers keep their digits.
+fn scalars(payload: &str) -> Vec<(String, String)> {
+    let fields =
+        |json| serde_json::from_str::<BTreeMap<String, &RawValue>>(json).unwrap_or_default();
+    let top = fields(payload);
+    let metadata = top
+        .get("metadata")
+        .map(|it| fields(it.get()))
+        .unwrap_or_default();
+    let all = top
+        .into_iter()
+        .chain(metadata)
+        .map(|(name, raw)| (name, raw.get()));
+    let scalar = |(name, json): (String, &str)| match json.as_bytes().first()? {
+        b'"' => Some((name, serde_json::from_str(json).ok()?)),
+        b'{' | b'[' | b'n' => None,
+        _ => Some((name, json.to_owned())),
+    };
+    all.chain([("payload".to_owned(), payload)])
+        .filter_map(scalar)
+        .collect()
 }
 
-/// Returns `NAME=VALUE` for each scalar value. For duplicate names, the first one wins.
-fn append_txt(payload: &Value, text: &mut Vec<String>) {
-    let metadata = payload.get("metadata").and_then(Value::as_object);
-    let members = payload.as_object().into_iter().chain(metadata).flatten();
-    let members = members.map(|(name, value)| (name.as_str(), value));
-    for (name, value) in members.chain([("payload", payload)]) {
-        let value = match value {
-            Value::String(text) => text.clone(),
-            Value::Number(_) | Value::Bool(_) => value.to_string(),
-            _ => continue,
-        };
+/// Appends `NAME=VALUE` for each value. For duplicate names, the first one wins.
+fn append_txt(scalars: &[(String, String)], text: &mut Vec<String>) {
+    for (name, value) in scalars {
         let begin = format!("{name}=");
         // Jackson's `@class` is meaningless to other clients.
         let is_new = !text.iter().any(|string| string.starts_with(&begin));
         if is_new && !name.starts_with('@') && !name.is_empty() && !name.contains('=') {
-            text.push(begin + &value);
+            text.push(begin + value);
         }
     }
 }
@@ -110,6 +118,9 @@ mod tests {
     #[test]
     fn a_disabled_or_invalid_instance_has_no_records() {
         assert_eq!(of(r#""address":"10.0.0.5","enabled":false"#), Ok(None));
+        let drained =
+            r#""address":"a.b","payload":{"metadata":{"instance_status":"OUT_OF_SERVICE"}}"#;
+        assert_eq!(of(drained), Ok(None));
         assert!(of(r#""address":null"#).unwrap_err().contains("address"));
         assert!(of(r#""address":"a b""#).unwrap_err().contains("a b"));
         assert!(read(b"host", None).is_err());
@@ -119,8 +130,8 @@ mod tests {
     fn long_text_is_omitted() {
         let long = "x".repeat(300);
         let one = of(&format!(
-            r#""address":"a.b","payload":{{"a":"{long}","b":true}}"#
+            r#""address":"a.b","payload":{{"a":"{long}","b":true,"c":1.10}}"#
         ));
-        assert_eq!(one.unwrap().unwrap().text, ["id=i-1", "b=true"]);
+        assert_eq!(one.unwrap().unwrap().text, ["id=i-1", "b=true", "c=1.10"]);
     }
 }

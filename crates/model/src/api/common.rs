@@ -5,6 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use std::io;
 use utoipa::openapi::schema::SchemaType;
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema};
@@ -166,8 +167,7 @@ impl AclEntry {
 
 /// Client-supplied JSON that a response passes through.
 ///
-/// It is stored as text, because a [`Value`] can take a hundred times as much memory, and is parsed again while it is
-/// serialized.
+/// It is stored as text, because a [`Value`] can take a hundred times as much memory, and rounds numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawJson(Box<str>);
 
@@ -177,9 +177,16 @@ impl From<&Value> for RawJson {
     }
 }
 
+impl From<&RawValue> for RawJson {
+    fn from(value: &RawValue) -> RawJson {
+        // These characters occur only between tokens, and would break a line of JSON.
+        RawJson(value.get().replace(['\n', '\r', '\t'], " ").into())
+    }
+}
+
 impl Serialize for RawJson {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let value: Value = serde_json::from_str(&self.0).map_err(serde::ser::Error::custom)?;
+        let value: &RawValue = serde_json::from_str(&self.0).map_err(serde::ser::Error::custom)?;
         value.serialize(serializer)
     }
 }

@@ -110,8 +110,11 @@ pub struct ServiceInstance {
     pub port: RawJson,
     /// The TLS port.
     pub ssl_port: RawJson,
-    /// Whether the instance accepts traffic.
+    /// Curator's switch, if the record has one.
     pub enabled: RawJson,
     /// Application data.
     pub payload: RawJson,
+    /// Whether clients may use it: it is valid, enabled, and not drained by Spring Cloud.
+    #[serde(default)]
+    pub serves: bool,
 }

@@ -2,10 +2,14 @@
 
 use std::fmt::Write as _;
 
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use crate::ephemeral::uuid;
+
+/// The type of every payload that Spring Cloud reads.
+const SPRING_CLASS: &str = "org.springframework.cloud.zookeeper.discovery.ZookeeperInstance";
 
 /// The lifetime of a registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -52,7 +56,7 @@ pub struct Instance {
     pub service_type: ServiceType,
     /// The template for the instance's URI.
     pub uri_spec: Option<UriSpec>,
-    /// Whether the instance accepts requests.
+    /// Whether the instance is switched on. See [`Instance::is_serving`].
     pub enabled: bool,
 }
 
@@ -103,7 +107,7 @@ struct InstanceJson {
     port: Option<u16>,
     ssl_port: Option<u16>,
     #[serde(default)]
-    payload: Option<IgnoredAny>,
+    payload: Option<Box<RawValue>>,
     #[serde(default, rename = "registrationTimeUTC")]
     registered_ms: Option<i64>,
     #[serde(default)]
@@ -114,7 +118,35 @@ struct InstanceJson {
     enabled: Option<bool>,
 }
 
+/// The fields of Spring Cloud's payload. A payload of another shape fails to parse.
+#[derive(Deserialize)]
+struct SpringPayload {
+    #[serde(rename = "@class")]
+    class: Option<String>,
+    metadata: Option<SpringMetadata>,
+}
+
+#[derive(Deserialize)]
+struct SpringMetadata {
+    instance_status: Option<String>,
+}
+
 impl Instance {
+    /// Whether clients may use the instance: it is enabled, and Spring Cloud's `instance_status` is
+    /// absent or `UP`.
+    pub fn is_serving(&self) -> bool {
+        let payload = self.read_payload::<SpringPayload>();
+        let status = payload.and_then(|it| it.metadata?.instance_status);
+        self.enabled
+            && status.is_none_or(|it| it.trim().is_empty() || it.eq_ignore_ascii_case("UP"))
+    }
+
+    /// Whether the payload has Spring Cloud's type.
+    pub(crate) fn has_spring_payload(&self) -> bool {
+        let payload = self.read_payload::<SpringPayload>();
+        payload.is_some_and(|it| it.class.as_deref() == Some(SPRING_CLASS))
+    }
+
     /// Creates an instance of the service `name`, without an address.
     pub fn new(name: &str) -> Instance {
         Instance {
@@ -304,7 +336,7 @@ impl Instance {
     /// Returns the cause and position of the parse error.
     pub fn from_json(data: &[u8]) -> Result<Instance, serde_json::Error> {
         let fields: InstanceJson = serde_json::from_slice(data)?;
-        let payload = fields.payload.and_then(|_| member(data, "payload"));
+        let payload = fields.payload.map(|raw| raw.get().to_owned());
         Ok(Instance {
             name: fields.name,
             id: fields.id,
@@ -343,43 +375,6 @@ fn text(line: &mut String, value: &str) {
         }
     }
     line.push('"');
-}
-
-/// Returns the raw text of a member of a JSON object. The object must be valid.
-fn member(object: &[u8], wanted: &str) -> Option<String> {
-    let (mut depth, mut in_text, mut escaped) = (0, false, false);
-    let mut start = 0;
-    let mut key = None;
-    for (at, byte) in object.iter().enumerate() {
-        if in_text {
-            in_text = escaped || *byte != b'"';
-            escaped = !escaped && *byte == b'\\';
-            continue;
-        }
-        match byte {
-            b'"' => in_text = true,
-            b':' if depth == 1 => {
-                key = serde_json::from_slice::<String>(&object[start..at]).ok();
-                start = at + 1;
-            }
-            b',' | b'}' if depth == 1 => {
-                if key.as_deref() == Some(wanted) {
-                    let value = std::str::from_utf8(&object[start..at]).ok()?;
-                    return Some(value.trim().to_owned());
-                }
-                start = at + 1;
-            }
-            b'{' | b'[' => {
-                depth += 1;
-                if depth == 1 {
-                    start = at + 1;
-                }
-            }
-            b'}' | b']' => depth -= 1,
-            _ => {}
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ impl Provider {
         }
     }
 
-    /// Selects an enabled instance, or returns `None` if there is none.
+    /// Selects a [serving](Instance::is_serving) instance, or returns `None` if there is none.
     pub async fn choose(&self) -> Result<Option<SelectedInstance>, Error> {
         self.choose_where(|_| true).await
     }
@@ -105,7 +105,7 @@ impl Provider {
         let suitable: BTreeMap<String, RegisteredInstance> = state
             .listed
             .iter()
-            .filter(|(_, listed)| listed.instance.enabled && suits(&listed.instance))
+            .filter(|(_, listed)| listed.instance.is_serving() && suits(&listed.instance))
             .map(|(path, listed)| (path.clone(), listed.clone()))
             .collect();
         let borrow = |(path, listed)| -> (&str, &RegisteredInstance) {

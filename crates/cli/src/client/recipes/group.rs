@@ -9,10 +9,11 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::time::timeout;
 use zooid_client::Client;
 use zooid_client::internal::final_error;
+use zooid_model::api::RawJson;
 use zooid_model::id::HexId;
 use zooid_recipes::{
     CacheStatus, Discovery, Group, Instance, Member, Membership, NamingConvention, Registration,
@@ -126,8 +127,13 @@ impl RegisterArgs {
         service.ssl_port = self.tls_port;
         service.id = self.id.clone().unwrap_or_else(|| service.endpoint());
         if let Some(data) = &self.data {
-            let json = serde_json::from_str(data).unwrap_or_else(|_| Value::from(data.as_str()));
-            service = service.payload(&json);
+            // White space around a value is no part of JSON, so ` 1` is text. Scripts end an object with a line break.
+            service = match serde_json::from_str::<&RawValue>(data) {
+                Ok(json) if json.get() == data || json.get().starts_with(['{', '[']) => {
+                    service.payload(&json)
+                }
+                _ => service.payload(data),
+            };
         }
         let services = if services.is_empty() { "/" } else { services };
         let discovery = Discovery::with(client, services, self.server.setup(None));
@@ -196,7 +202,7 @@ pub(super) fn register(args: &RegisterArgs) -> anyhow::Result<Termination> {
 
 /// List the members of a group, one per line.
 ///
-/// For a service, each line is the address of an enabled instance.
+/// For a service, each line is the address of an instance that is enabled, and that Spring Cloud has not drained.
 #[derive(Args)]
 #[command(after_help = "Examples:
   for host in $(zooid members /groups/workers); do ssh $host uptime; done
@@ -261,10 +267,10 @@ async fn follow(
     Ok(Termination::Exited(0))
 }
 
-/// Returns the ID of each member, or its endpoint if it is an enabled service instance.
+/// Returns the ID of each member, or its endpoint if it is a serving instance.
 fn names(members: &[Member]) -> BTreeSet<String> {
     let name = |member: &Member| match Instance::from_json(&member.data) {
-        Ok(instance) => instance.enabled.then(|| instance.endpoint()),
+        Ok(instance) => instance.is_serving().then(|| instance.endpoint()),
         Err(_) => Some(member.id.clone()),
     };
     members.iter().filter_map(name).collect()
@@ -283,7 +289,9 @@ struct GroupMemberJson {
     id: String,
     node: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    service: Option<Value>,
+    serves: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service: Option<RawJson>,
     session: HexId,
     since: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -293,13 +301,15 @@ struct GroupMemberJson {
 fn json(members: &[Member]) -> Vec<GroupMemberJson> {
     let listing = |member: &Member| {
         let instance = Instance::from_json(&member.data).ok();
-        let parsed =
-            |instance: &Instance| serde_json::from_str(&instance.to_json()).unwrap_or_default();
+        let record = instance
+            .as_ref()
+            .and_then(|it| RawValue::from_string(it.to_json()).ok());
         GroupMemberJson {
             data: String::from_utf8_lossy(&member.data).into_owned(),
             id: member.id.clone(),
             node: member.path.clone(),
-            service: instance.as_ref().map(parsed),
+            serves: instance.as_ref().map(Instance::is_serving),
+            service: record.as_deref().map(RawJson::from),
             session: member.session.into(),
             since: super::format_time(member.since_ms),
             uri: instance.as_ref().map(Instance::uri),

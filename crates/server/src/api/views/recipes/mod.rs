@@ -5,10 +5,12 @@ mod names;
 use crate::api::response::MAX_LIST_BYTES;
 use crate::api::visibility::ReadPermissions;
 pub(super) use names::WaitQueue;
-use serde_json::{Map, Value};
+use serde_json::value::RawValue;
+use std::collections::HashMap;
 use zooid_model::api::recipes::{Recipe, RecipeKind, RecipeMember, Recipes, ServiceInstance};
 use zooid_model::api::{RawJson, json_len};
 use zooid_model::id::HexId;
+use zooid_recipes::Instance;
 use zooid_runtime::Server;
 use zooid_tree::Tree;
 
@@ -353,9 +355,9 @@ impl<'a> RecipeScan<'a> {
             (data.starts_with(b"{") && self.visibility.may_read(&tree, node))
                 .then(|| data.to_vec())?
         };
-        let record: Map<String, Value> = serde_json::from_slice(&data).ok()?;
-        let required = |key: &str| record.get(key).map(RawJson::from);
-        let optional = |key: &str| RawJson::from(record.get(key).unwrap_or(&Value::Null));
+        let record: HashMap<String, &RawValue> = serde_json::from_slice(&data).ok()?;
+        let required = |key: &str| record.get(key).copied().map(RawJson::from);
+        let optional = |key: &str| required(key).unwrap_or_else(|| RawValue::NULL.into());
         Some(ServiceInstance {
             name: required("name")?,
             id: required("id")?,
@@ -364,6 +366,7 @@ impl<'a> RecipeScan<'a> {
             ssl_port: optional("sslPort"),
             enabled: optional("enabled"),
             payload: optional("payload"),
+            serves: Instance::from_json(&data).is_ok_and(|it| it.is_serving()),
         })
     }
 }
