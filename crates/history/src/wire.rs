@@ -335,6 +335,7 @@ impl ReplayNode {
     fn encode(node: &Node, with_data: bool) -> ReplayNode {
         let data = node.data.as_deref().filter(|_| with_data);
         let (data, encoding) = data.map(Encoding::encode).unzip();
+        let data = data.map(String::from);
         let stat = &node.stat;
         ReplayNode {
             data,

@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::io;
 use utoipa::openapi::schema::SchemaType;
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema};
@@ -113,10 +114,10 @@ pub enum Encoding {
 
 impl Encoding {
     /// Encodes node data: as text if it is valid UTF-8, otherwise as base64.
-    pub fn encode(data: &[u8]) -> (String, Encoding) {
+    pub fn encode(data: &[u8]) -> (Cow<'_, str>, Encoding) {
         match std::str::from_utf8(data) {
-            Ok(text) => (text.to_owned(), Encoding::Utf8),
-            Err(_) => (BASE64.encode(data), Encoding::Base64),
+            Ok(text) => (text.into(), Encoding::Utf8),
+            Err(_) => (BASE64.encode(data).into(), Encoding::Base64),
         }
     }
 

@@ -1,8 +1,9 @@
 //! The JSON lines of the log and snapshot dumps. Fields are in alphabetical order.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use std::borrow::Cow;
+
 use serde::Serialize;
+use zooid_model::api::Encoding;
 use zooid_model::id::HexId;
 use zooid_proto::records::Acl;
 
@@ -83,16 +84,16 @@ pub(super) struct SessionLine {
 #[derive(Serialize)]
 pub(super) enum Data<'a> {
     #[serde(rename = "data")]
-    Text(Option<&'a str>),
+    Text(Option<Cow<'a, str>>),
     #[serde(rename = "dataBase64")]
-    Base64(String),
+    Base64(Cow<'a, str>),
 }
 
 impl Data<'_> {
     pub(super) fn new(data: Option<&[u8]>) -> Data<'_> {
-        match data.map(str::from_utf8).transpose() {
-            Ok(text) => Data::Text(text),
-            Err(_) => Data::Base64(BASE64_STANDARD.encode(data.unwrap_or_default())),
+        match data.map(Encoding::encode) {
+            Some((text, Encoding::Base64)) => Data::Base64(text),
+            text => Data::Text(text.map(|(text, _)| text)),
         }
     }
 }

@@ -13,6 +13,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use zooid_client::{Acl, CreateMode};
+use zooid_model::api::Encoding;
 use zooid_proto::path::validate;
 
 use super::entry::{Entry, FORMAT, Markers};
@@ -132,9 +133,9 @@ pub(crate) fn format(entry: &Entry, root: &str) -> String {
     match &entry.data {
         None => {}
         Some(None) => record.text = Some(None),
-        Some(Some(data)) => match str::from_utf8(data) {
-            Ok(text) => record.text = Some(Some(text.to_owned())),
-            Err(_) => record.base64 = Some(Some(STANDARD.encode(data))),
+        Some(Some(data)) => match Encoding::encode(data) {
+            (text, Encoding::Utf8) => record.text = Some(Some(text.into())),
+            (text, Encoding::Base64) => record.base64 = Some(Some(text.into())),
         },
     }
     json_line(&record)

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use tokio::time::timeout;
 use zooid_client::Client;
 use zooid_client::internal::final_error;
-use zooid_model::api::RawJson;
+use zooid_model::api::{Encoding, RawJson};
 use zooid_model::id::HexId;
 use zooid_recipes::{
     CacheStatus, Discovery, Group, Instance, Member, Membership, NamingConvention, Registration,
@@ -286,6 +286,7 @@ fn lines<'a>(sign: &str, names: impl Iterator<Item = &'a String>) -> String {
 #[derive(Serialize)]
 struct GroupMemberJson {
     data: String,
+    encoding: Encoding,
     id: String,
     node: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -304,8 +305,10 @@ fn json(members: &[Member]) -> Vec<GroupMemberJson> {
         let record = instance
             .as_ref()
             .and_then(|it| RawValue::from_string(it.to_json()).ok());
+        let (data, encoding) = Encoding::encode(&member.data);
         GroupMemberJson {
-            data: String::from_utf8_lossy(&member.data).into_owned(),
+            data: data.into(),
+            encoding,
             id: member.id.clone(),
             node: member.path.clone(),
             serves: instance.as_ref().map(Instance::is_serving),

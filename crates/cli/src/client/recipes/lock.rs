@@ -7,6 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until};
 use zooid_client::Client;
+use zooid_model::api::Encoding;
 use zooid_model::id::HexId;
 use zooid_model::units::{self, MAX_DURATION};
 use zooid_recipes::{Error, Hold, LeaderLatch, LockParticipant, Mutex, ReadWriteLock, Semaphore};
@@ -322,6 +323,8 @@ pub(super) fn elect(args: &ElectArgs) -> anyhow::Result<Termination> {
 /// An entry of `--list`.
 #[derive(Serialize)]
 struct ParticipantJson {
+    /// That of `id`.
+    encoding: Encoding,
     /// A string, because JSON readers lose precision above 2^53.
     fence: String,
     holds: bool,
@@ -334,10 +337,12 @@ struct ParticipantJson {
 
 impl From<&LockParticipant> for ParticipantJson {
     fn from(waiting: &LockParticipant) -> ParticipantJson {
+        let (id, encoding) = Encoding::encode(&waiting.data);
         ParticipantJson {
+            encoding,
             fence: waiting.fence.to_string(),
             holds: waiting.holds,
-            id: String::from_utf8_lossy(&waiting.data).into_owned(),
+            id: id.into(),
             node: waiting.path.clone(),
             overlaps: waiting.overlaps,
             session: waiting.session.into(),

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use clap::Args;
 use serde::Serialize;
 use zooid_client::internal::final_error;
+use zooid_model::api::Encoding;
 use zooid_model::id::HexId;
 use zooid_recipes::{CacheStatus, Change, TreeCache};
 use zooid_subtree::display::json_line;
@@ -35,7 +36,7 @@ pub(crate) struct WatchArgs {
     /// Skip the initial state.
     #[arg(long)]
     only_changes: bool,
-    /// Print one JSON object per change, with the data.
+    /// Print one JSON object per change, with the data. That is Base64 if it is not UTF-8, as the key `encoding` says.
     #[arg(long, conflicts_with = "exec")]
     json: bool,
     #[command(flatten)]
@@ -118,8 +119,13 @@ fn line(change: &Change, event: &str, as_json: bool) -> String {
         return format!("{event} {}\n", shown(&change.path));
     }
     let node = change.new.as_ref();
+    let (data, encoding) = node
+        .and_then(|node| node.data.as_deref())
+        .map(Encoding::encode)
+        .unzip();
     let line = json_line(&Event {
-        data: node.map(|_| String::from_utf8_lossy(data(change)).into_owned()),
+        data: data.as_deref(),
+        encoding,
         event,
         path: &change.path,
         version: node.map(|node| node.stat.version),
@@ -131,7 +137,9 @@ fn line(change: &Change, event: &str, as_json: bool) -> String {
 /// A line of `watch --json`.
 #[derive(Serialize)]
 struct Event<'a> {
-    data: Option<String>,
+    data: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encoding: Option<Encoding>,
     event: &'a str,
     path: &'a str,
     version: Option<i32>,

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use zooid_client::{Acl, CreateMode, Stat, WatchedEvent};
+use zooid_model::api::Encoding;
 use zooid_model::id::HexId;
 use zooid_subtree::acl::format_entry;
 use zooid_subtree::display::Time;
@@ -87,7 +90,7 @@ pub(super) struct NodeReply<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     stat: Option<StatReply>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    text: Option<&'a str>,
+    text: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_ms: Option<u64>,
 }
@@ -117,8 +120,9 @@ impl<'a> NodeReply<'a> {
 
     /// Sets `text` for UTF-8 data, `base64` for other data, and neither for null.
     pub(super) fn data(mut self, data: Option<&'a [u8]>, force_base64: bool) -> Self {
-        match data.map(str::from_utf8) {
-            Some(Ok(text)) if !force_base64 => self.text = Some(text),
+        match data.map(Encoding::encode) {
+            Some((text, Encoding::Base64)) => self.base64 = Some(text.into()),
+            Some((text, Encoding::Utf8)) if !force_base64 => self.text = Some(text),
             _ => self.base64 = data.map(|data| STANDARD.encode(data)),
         }
         self

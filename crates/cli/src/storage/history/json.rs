@@ -1,9 +1,10 @@
 //! Defines the JSON output of `log`, `show` and `diff`.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use std::borrow::Cow;
+
 use serde::Serialize;
 use zooid_history::{Node, NodeChange};
+use zooid_model::api::Encoding;
 use zooid_model::api::session_history::SessionClient;
 use zooid_model::id::HexId;
 use zooid_subtree::acl::format_entry;
@@ -82,8 +83,8 @@ pub(super) struct NodeJson<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 enum DataJson<'a> {
-    Text(&'a str),
-    Base64(String),
+    Text(Cow<'a, str>),
+    Base64(Cow<'a, str>),
 }
 
 #[derive(Serialize)]
@@ -99,13 +100,10 @@ impl<'a> From<&'a Node> for NodeJson<'a> {
     fn from(node: &'a Node) -> NodeJson<'a> {
         let stat = &node.stat;
         NodeJson {
-            data: node
-                .data
-                .as_ref()
-                .map(|data| match std::str::from_utf8(data) {
-                    Ok(text) => DataJson::Text(text),
-                    Err(_) => DataJson::Base64(STANDARD.encode(data)),
-                }),
+            data: node.data.as_ref().map(|data| match Encoding::encode(data) {
+                (text, Encoding::Utf8) => DataJson::Text(text),
+                (text, Encoding::Base64) => DataJson::Base64(text),
+            }),
             lifetime: match node.owner_class() {
                 EphemeralType::Void | EphemeralType::Illegal => LifetimeJson::Persistent,
                 EphemeralType::Ephemeral(session) => LifetimeJson::Ephemeral {

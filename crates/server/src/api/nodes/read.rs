@@ -279,6 +279,7 @@ fn event(name: &str, id: Option<i64>, data: &impl Serialize) -> Bytes {
 
 fn to_node(path: &str, node: &GetDataResponse<'_>) -> Node {
     let (data, encoding) = node.data.as_deref().map(Encoding::encode).unzip();
+    let data = data.map(String::from);
     Node {
         path: path.to_owned(),
         data,

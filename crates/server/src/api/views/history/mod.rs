@@ -382,6 +382,7 @@ fn show(server: &Server, found: &SearchMatch) -> HistoryChange {
         .filter(|_| is_readable)
         .map(|(data, _)| data.as_deref());
     let (data, encoding) = readable.flatten().map(Encoding::encode).unzip();
+    let data = data.map(String::from);
     let without_hash = |entry: &Acl<'_>| AclEntry {
         id: user_of(&entry.id).to_owned(),
         ..entry.into()
