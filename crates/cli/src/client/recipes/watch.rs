@@ -22,10 +22,10 @@ use crate::terminal::text::shown;
 /// changes may be coalesced.
 ///
 /// The command receives the data on standard input, the path in ZOOID_PATH, and present, created, changed or deleted in
-/// ZOOID_EVENT. Later changes wait until it exits.
+/// ZOOID_EVENT. Later changes wait until it exits. A deletion gives it empty input, so write files with zooid config render.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zooid watch /app/config --exec sh -c 'cat > app.json && systemctl reload app'
+  zooid watch /app/config --exec systemctl reload app
   zooid watch -r /app                            include all descendants")]
 pub(crate) struct WatchArgs {
     /// Path of the node, which need not exist.
