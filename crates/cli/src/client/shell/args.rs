@@ -2,21 +2,24 @@
 
 use super::failure::{ShellError, ShellResult};
 
-/// Splits a line as zkCli.sh does: at whitespace, except that a word which starts with a quote ends at
+/// The characters that separate words: Java's `\s`. Other spaces, such as U+00A0, are part of a word.
+pub(super) const SEPARATORS: [char; 6] = [' ', '\t', '\n', '\x0b', '\x0c', '\r'];
+
+/// Splits a line as zkCli.sh does: at [`SEPARATORS`], except that a word which starts with a quote ends at
 /// the next such quote. There is no escape character.
 pub(super) fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let mut rest = line.trim_start();
+    let mut rest = line.trim_start_matches(SEPARATORS);
     while let Some(first) = rest.chars().next() {
         let quoted = matches!(first, '"' | '\'')
             .then(|| rest[1..].split_once(first))
             .flatten();
         let (word, tail) = match quoted {
             Some((word, tail)) => (word, tail),
-            None => rest.split_at(rest.find(char::is_whitespace).unwrap_or(rest.len())),
+            None => rest.split_at(rest.find(SEPARATORS).unwrap_or(rest.len())),
         };
         words.push(word.to_owned());
-        rest = tail.trim_start();
+        rest = tail.trim_start_matches(SEPARATORS);
     }
     words
 }

@@ -8,6 +8,7 @@ use rustyline::{Context, Helper, hint::Hinter, validate::Validator};
 use tokio::runtime::Handle;
 use zooid_client::Client;
 
+use super::args::SEPARATORS;
 use super::args::resolve_path;
 use super::commands::{self, COMMANDS};
 use super::screen::SharedEditLine;
@@ -46,7 +47,7 @@ impl<'a> Word<'a> {
     /// Splits words as [`split`](super::args::split) does.
     fn last(typed: &'a str) -> Word<'a> {
         let mut before = Vec::new();
-        let mut rest = typed.trim_start();
+        let mut rest = typed.trim_start_matches(SEPARATORS);
         loop {
             let start = typed.len() - rest.len();
             let quote = rest
@@ -56,7 +57,7 @@ impl<'a> Word<'a> {
             let inner = &rest[quote.map_or(0, char::len_utf8)..];
             let end = match quote {
                 Some(quote) => inner.find(quote),
-                None => inner.find(char::is_whitespace),
+                None => inner.find(SEPARATORS),
             };
             let Some(end) = end else {
                 return Word {
@@ -68,7 +69,7 @@ impl<'a> Word<'a> {
             };
             before.push(&inner[..end]);
             let after = &inner[end + quote.map_or(0, char::len_utf8)..];
-            rest = after.trim_start();
+            rest = after.trim_start_matches(SEPARATORS);
         }
     }
 }
