@@ -6,6 +6,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Kwargs, Rest, ValueKind, ValueOrKwargs};
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, State, UndefinedBehavior, Value};
 
+use crate::convert::{self, invalid};
 use crate::operators;
 
 /// Filters that turn a container into text or a number. An undefined element is an error.
@@ -62,7 +63,7 @@ pub(crate) fn environment() -> Result<Environment<'static>, Error> {
         environment.add_filter(
             name,
             move |state: &mut State, arguments: Rest<ValueOrKwargs>| {
-                let arguments = arguments.into_values();
+                let mut arguments = arguments.into_values();
                 for argument in &arguments {
                     if argument.is_undefined() {
                         // This fails, except for the empty result of an `if` expression without `else`.
@@ -72,6 +73,9 @@ pub(crate) fn environment() -> Result<Environment<'static>, Error> {
                     }
                 }
                 check_attributes(name, &arguments)?;
+                if let Some(operand) = convert::operand(name, &arguments)? {
+                    arguments[0] = operand;
+                }
                 BUILTINS.empty_state().apply_filter(name, &arguments)
             },
         );
@@ -91,6 +95,7 @@ pub(crate) fn environment() -> Result<Environment<'static>, Error> {
         check_elements(&value, MAX_DEPTH).map(|()| value)
     });
     operators::register(&mut environment);
+    convert::register(&mut environment);
     Ok(environment)
 }
 
@@ -100,13 +105,12 @@ pub(crate) fn render(environment: &Environment, name: &str, source: &str) -> Res
     environment.render_named_str(name, &operators::rewrite(source), ())
 }
 
-pub(crate) fn invalid(message: String) -> Error {
-    Error::new(ErrorKind::InvalidOperation, message)
-}
-
 /// Fails if a container has an undefined element at any level.
 fn check_elements(value: &Value, depth: usize) -> Result<(), Error> {
     let kind = value.kind();
+    if kind == ValueKind::Invalid {
+        return Err(invalid(value.to_string()));
+    }
     if !matches!(kind, ValueKind::Seq | ValueKind::Iterable | ValueKind::Map) {
         return Ok(());
     }
@@ -321,6 +325,28 @@ mod tests {
                 rendered(&format!("{{{{ {expression} }}}}")).unwrap(),
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn a_conversion_is_exact_or_fails() {
+        let json = r#"{"id":123456789012345678901234,"ratio":0.50,"long":0.12345678901234567890123,"huge":1e999}"#;
+        let mut environment = environment().unwrap();
+        environment.add_global("j", convert::json(json).unwrap());
+        #[rustfmt::skip]
+        let cases = [
+            ("'false\\n' | bool", Some("false")), ("' Yes' | bool", Some("true")), ("'maybe' | bool", None), ("'' | bool", None),
+            ("'9007199254740993' | float", None), ("'1e400' | float", None), ("'nan' | float", None),
+            ("'8080\\n' | int", Some("8080")), ("'8080\\n' | int(80)", Some("8080")), ("'' | int(80)", Some("80")),
+            ("'9007199254740993.0' | int", Some("9007199254740993")), ("'1e5' | int(base=16)", Some("485")),
+            ("'1.5' | int", None), ("'1234e56' | int(80)", None), ("'nan' | int", None), ("' 1.5 ' | float | int", Some("1")),
+            ("j.id", Some("123456789012345678901234")), ("j.id | tojson", Some("123456789012345678901234")), ("j.ratio * 3", Some("1.5")),
+            ("j.long", None), ("j['huge'] | default(1)", None), ("j | tojson", None), ("j.values() | join", None),
+            ("'é' | b64encode", Some("w6k=")), ("'w6k=\\n' | b64decode", Some("é")), ("'/w==' | b64decode", None),
+        ];
+        for (expression, expected) in cases {
+            let result = render(&environment, "t", &format!("{{{{ {expression} }}}}"));
+            assert_eq!(result.as_deref().ok(), expected, "{expression}: {result:?}");
         }
     }
 

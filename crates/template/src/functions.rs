@@ -1,38 +1,27 @@
-//! The template functions: `get`, `json`, `children`, `services` and `env`.
+//! The template functions: `get`, `base64`, `json`, `children`, `services` and `env`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use minijinja::value::Serde;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use minijinja::{Environment, Error, Value};
-use serde::Serialize;
 use zooid_recipes::{Instance, Node};
 
-use crate::engine::invalid;
+use crate::convert::{self, invalid};
 use crate::nodes::{RenderPass, lock};
 
 /// Returns the value for a path or name, or `None` if it does not exist.
 type Function = fn(&mut RenderPass, &str) -> Result<Option<Value>, Error>;
 
-const FUNCTIONS: [(&str, Function); 5] = [
+const FUNCTIONS: [(&str, Function); 6] = [
     ("get", get),
+    ("base64", base64),
     ("json", json),
     ("children", children),
     ("services", services),
     ("env", env),
 ];
-
-/// An element of `services()`.
-#[derive(Serialize)]
-struct Service {
-    name: String,
-    id: String,
-    address: Option<String>,
-    port: Option<u16>,
-    tls_port: Option<u16>,
-    uri: String,
-    payload: Option<serde_json::Value>,
-}
 
 pub(crate) fn register(environment: &mut Environment, pass: &Arc<Mutex<RenderPass>>) {
     for (name, function) in FUNCTIONS {
@@ -62,18 +51,20 @@ fn text(node: &Node) -> Result<String, String> {
 
 fn get(pass: &mut RenderPass, path: &str) -> Result<Option<Value>, Error> {
     let value = pass.node(path).map(|node| text(&node).map(Value::from));
-    value
-        .transpose()
-        .map_err(|why| invalid(format!("{path} is not text: {why}")))
+    value.transpose().map_err(|why| {
+        invalid(format!(
+            "{path} is not text: {why}. For binary data, use base64(PATH)"
+        ))
+    })
+}
+
+fn base64(pass: &mut RenderPass, path: &str) -> Result<Option<Value>, Error> {
+    let encode = |node: Arc<Node>| STANDARD.encode(node.data.as_deref().unwrap_or_default());
+    Ok(pass.node(path).map(encode).map(Value::from))
 }
 
 fn json(pass: &mut RenderPass, path: &str) -> Result<Option<Value>, Error> {
-    let parse = |node: Arc<Node>| {
-        let value = serde_json::from_str::<serde_json::Value>(&text(&node)?);
-        Ok(Value::from(Serde(
-            value.map_err(|error| error.to_string())?,
-        )))
-    };
+    let parse = |node: Arc<Node>| convert::json(&text(&node)?).map_err(|error| error.to_string());
     let value = pass.node(path).map(parse).transpose();
     value.map_err(|why: String| invalid(format!("{path} is not valid JSON: {why}")))
 }
@@ -95,15 +86,7 @@ fn services(pass: &mut RenderPass, path: &str) -> Result<Option<Value>, Error> {
     let mut services = Vec::new();
     for (path, node) in children {
         match parse(&node) {
-            Ok(instance) if instance.is_serving() => services.push(Value::from(Serde(Service {
-                uri: instance.uri(),
-                payload: instance.read_payload(),
-                name: instance.name,
-                id: instance.id,
-                address: instance.address,
-                port: instance.port,
-                tls_port: instance.ssl_port,
-            }))),
+            Ok(instance) if instance.is_serving() => services.push(service(instance)),
             Ok(_) => {}
             Err(why) => {
                 pass.warnings
@@ -112,6 +95,23 @@ fn services(pass: &mut RenderPass, path: &str) -> Result<Option<Value>, Error> {
         }
     }
     Ok(Some(Value::from(services)))
+}
+
+/// Returns an element of `services()`.
+fn service(instance: Instance) -> Value {
+    let payload = instance
+        .payload
+        .as_deref()
+        .and_then(|it| convert::json(it).ok());
+    Value::from(BTreeMap::from([
+        ("uri", Value::from(instance.uri())),
+        ("name", instance.name.into()),
+        ("id", instance.id.into()),
+        ("address", instance.address.into()),
+        ("port", instance.port.into()),
+        ("tls_port", instance.ssl_port.into()),
+        ("payload", payload.into()),
+    ]))
 }
 
 fn env(pass: &mut RenderPass, name: &str) -> Result<Option<Value>, Error> {

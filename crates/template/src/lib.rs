@@ -2,6 +2,7 @@
 //!
 //! A missing or unreadable value is an error unless the template gives a default.
 
+mod convert;
 mod engine;
 mod functions;
 mod nodes;

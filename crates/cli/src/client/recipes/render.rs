@@ -46,7 +46,7 @@ enum ConfigCommand {
 /// from standard input. If a node is missing, the template is invalid or no server is reachable, the last good file
 /// stays and no command runs.
 ///
-/// Templates use Jinja syntax with the functions get(PATH), json(PATH), children(PATH), services(PATH) and env(NAME). A
+/// Templates use Jinja syntax with the functions get(PATH), base64(PATH), json(PATH), children(PATH), services(PATH) and env(NAME). A
 /// second argument is the default for a missing value, as in {{ get("/app/port", "80") }} or {% for name in
 /// children("/hosts", []) %}.
 #[derive(Args)]
