@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// A temporary file that [`commit`](AtomicFile::commit) renames over its target. Dropping it
 /// removes it.
 ///
-/// An existing target keeps its owner and mode, because its reader may be another user. If the
+/// An existing target keeps its owner, mode and POSIX ACL, because its reader may be another user. If the
 /// target is a symbolic link, the file that it points to is replaced.
 #[derive(Debug)]
 pub struct AtomicFile {
@@ -75,6 +75,8 @@ impl AtomicFile {
             if (new.uid(), new.gid()) != (like.uid(), like.gid()) {
                 fchown(&writer, Some(like.uid()), Some(like.gid()))?;
             }
+            #[cfg(target_os = "linux")]
+            copy_acl(&file.target, &writer)?;
             // Set the mode last: changing the owner can clear the setuid and setgid bits.
             writer.set_permissions(like.permissions())?;
         }
@@ -149,6 +151,26 @@ impl Drop for AtomicFile {
         if !self.committed {
             self.discard();
         }
+    }
+}
+
+/// Gives `new` the POSIX ACL of `old`, or none. Otherwise the mask in the mode would become the group's permission, or
+/// admit the users of the directory's default ACL.
+#[cfg(target_os = "linux")]
+fn copy_acl(old: &Path, new: &File) -> io::Result<()> {
+    use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
+    use rustix::io::Errno;
+    const NAME: &str = "system.posix_acl_access";
+    // No attribute is larger.
+    let mut acl = vec![0; 64 << 10];
+    match getxattr(old, NAME, &mut acl[..]) {
+        Ok(length) => Ok(fsetxattr(new, NAME, &acl[..length], XattrFlags::empty())?),
+        Err(Errno::NODATA) => match fremovexattr(new, NAME) {
+            Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+            removed => Ok(removed?),
+        },
+        Err(Errno::NOTSUP | Errno::NOENT) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -36,7 +36,7 @@ class Tools:
 
     @contextmanager
     def __call__(self, item: pytest.Function) -> Iterator[Tool]:
-        kind = item.callspec.params["kind"] if hasattr(item, "callspec") else KIND
+        kind = item.callspec.params.get("kind", KIND) if hasattr(item, "callspec") else KIND
         with ExitStack() as stack:
             is_own = getattr(item.function, "needs_own_server", False)
             server = stack.enter_context(self._server(kind)) if is_own else self._shared_server(kind)
