@@ -6,11 +6,14 @@ use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{
-    ComponentsBuilder, Content, HttpMethod, InfoBuilder, License, Object, ObjectBuilder, OpenApi,
-    OpenApiBuilder, Paths, Ref, RefOr, Required, ResponseBuilder, Schema, SecurityRequirement,
-    Type,
+    ComponentsBuilder, Content, HttpMethod, InfoBuilder, LicenseBuilder, Object, ObjectBuilder,
+    OpenApi, OpenApiBuilder, Paths, Ref, RefOr, Required, ResponseBuilder, Schema,
+    SecurityRequirement, Type,
 };
 use zooid_model::api::Problem;
+
+/// OpenAPI Generator requires it as the identifier too.
+const LICENSE: &str = "Apache-2.0";
 
 pub(super) const JSON: &str = "application/json";
 
@@ -68,7 +71,7 @@ impl Document {
             .description(Some(
                 "Reads and writes znodes, and reports on the ensemble. ACLs and limits apply as on the client port.",
             ))
-            .license(Some(License::new("Apache-2.0")));
+            .license(Some(LicenseBuilder::new().name(LICENSE).identifier(Some(LICENSE)).build()));
         let mut basic = Http::new(HttpAuthScheme::Basic);
         basic.description = Some("The user name and password of the digest scheme, or `zooid.admin` and an administrator's secret.".to_owned());
         let mut bearer = Http::new(HttpAuthScheme::Bearer);

@@ -34,10 +34,6 @@ const EVENTS: &str = "text/event-stream";
 
 const HEX_ID: &str = "^0x[0-9a-f]{1,16}$";
 
-/// The characters that no node name may contain, as the inside of a character class.
-const FORBIDDEN: &str =
-    "/\\u0000-\\u001f\\u007f-\\u009f\\ud800-\\uf8ff\\ufff0-\\uffff\u{10000}-\u{10ffff}";
-
 pub(super) fn describe(document: &mut Document) {
     let content = Content::new(Some(ObjectBuilder::new()));
     let this = operation("Get this document")
@@ -57,19 +53,10 @@ pub(super) fn describe(document: &mut Document) {
     ensemble(document);
 }
 
-/// A node name: anything but `.` and `..`.
-fn name_pattern() -> String {
-    format!(r"(\.{{0,2}}[^.{FORBIDDEN}][^{FORBIDDEN}]*|\.{{3}}[^{FORBIDDEN}]*)")
-}
-
+/// It has no pattern, because generated clients cannot compile the ranges of the forbidden characters.
 fn node_path() -> ParameterBuilder {
-    let name = name_pattern();
     let description = "The node's path without the leading slash; empty for the root. `%2F` is equivalent to `/`.";
-    path_segment(
-        "path",
-        matching(&format!("^{name}(/{name})*$")),
-        description,
-    )
+    path_segment("path", string(), description)
 }
 
 /// An operation on a node that accepts preconditions.
@@ -259,12 +246,12 @@ fn sessions_and_recipes(document: &mut Document) {
 
     let recipes = operation("List locks, elections, queues, groups and services")
         .parameter(scope())
-        .parameter(query("prefix", matching(&format!("^(/{})*/*$", name_pattern())), "Only this subtree. The default is `/`."))
+        .parameter(query("prefix", string(), "Only this subtree. The default is `/`."))
         .response("200", document.json::<Recipes>("The recipes"));
     document.add(Get, "/v1/recipes", recipes);
 
     let rules = operation("Get the subtree ACLs that cover a path")
-        .parameter(query("path", matching(&format!("^(/{})*/*$", name_pattern())), "The node, which need not exist. The default is `/`."))
+        .parameter(query("path", string(), "The node, which need not exist. The default is `/`."))
         .response("200", document.json::<CoveringRules>("The rules"));
     document.add(Get, "/v1/subtree-acl", rules);
 }
