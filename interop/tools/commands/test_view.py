@@ -40,6 +40,18 @@ def restart(d, settings):
         d.wait_ready()
 
 
+def test_status_waits_for_a_member_to_return(deploy):
+    d = deploy()
+    *_, last = d.hosts.values()
+    last.stop()
+    assert d.zooid("status", "--wait", "1s", "--timeout=30s", check=False).returncode == 1
+    waiting = [d.spawn("status", *words, "--wait", "--timeout=30s") for words in ([], ["--may-stop", 1])]
+    assert d.zooid("status", "--may-stop", 1, "--wait", "1s", "--timeout=30s", check=False).returncode == 1
+    assert [one.poll() for one in waiting] == [None, None]
+    last.start()
+    assert [one.wait(DEADLINE_S) for one in waiting] == [0, 0]
+
+
 def test_removed_member_and_lost_quorum(deploy):
     d = deploy(members=4)
     first, second, third, removed = d.hosts.values()

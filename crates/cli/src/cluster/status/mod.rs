@@ -3,15 +3,21 @@
 mod print;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 use zooid_health::{HealthState, Status, Survey, Verdict};
-use zooid_probe::member_named;
+use zooid_model::units::seconds;
+use zooid_probe::{Prober, member_named};
 
 use crate::shared::ensemble::args::{EnsembleArgs, finish, state_code};
 use crate::shared::executor::block_on;
 use crate::terminal::output::{print, print_json};
+
+/// The pause between two surveys of `--wait`.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Show the health, roles and replication lag of an ensemble.
 ///
@@ -30,6 +36,10 @@ pub(crate) struct StatusArgs {
     /// Report whether this member (server ID or address) can stop now without losing quorum.
     #[arg(long, value_name = "MEMBER")]
     may_stop: Option<String>,
+    /// First wait until the ensemble is healthy, or with --may-stop until the answer is yes. After DURATION, report the
+    /// state as it is [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    wait: Option<Option<Duration>>,
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
@@ -45,13 +55,52 @@ struct StopSafetyJson<'a> {
     why: &'a str,
 }
 
+impl StatusArgs {
+    /// Returns `false` if the time is up.
+    async fn wait_until_ready(&self, prober: &mut Prober, until: Option<Instant>) -> bool {
+        while !self.is_ready(&prober.survey().await) {
+            if until.is_some_and(|it| Instant::now() >= it) {
+                return false;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        true
+    }
+
+    /// Whether waiting cannot improve the result. That includes a name that no member of a serving ensemble has.
+    fn is_ready(&self, survey: &Survey) -> bool {
+        let verdict = survey.evaluate();
+        match &self.may_stop {
+            None => verdict.state == HealthState::Healthy,
+            Some(name) => {
+                let member = member_named(survey, name).ok();
+                verdict.state != HealthState::Unavailable
+                    && member.is_none_or(|(at, _)| verdict.members[at].may_stop)
+            }
+        }
+    }
+}
+
 pub(crate) fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     finish("status", status(&args))
 }
 
 fn status(args: &StatusArgs) -> anyhow::Result<u8> {
     let (mut prober, member) = args.ensemble.prober()?;
-    let survey = block_on(args.ensemble.survey(&mut prober, member.as_ref()))?;
+    let until = args
+        .wait
+        .flatten()
+        .and_then(|limit| Instant::now().checked_add(limit));
+    let survey = block_on(async {
+        loop {
+            let is_ready = args.wait.is_some() && args.wait_until_ready(&mut prober, until).await;
+            let survey = args.ensemble.survey(&mut prober, member.as_ref()).await;
+            if !is_ready || args.is_ready(&survey) || until.is_some_and(|it| Instant::now() >= it) {
+                break survey;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    })?;
     let verdict = survey.evaluate();
     if let Some(member) = &args.may_stop {
         return may_stop(&survey, &verdict, member, args.json);
