@@ -257,6 +257,8 @@ pub(crate) const PARTS: &[Part] = &[
         "eight client libraries under each kind of delay and refusal"),
     suite(Exclusive, "curator", 10, JAVA,
         "Curator and its recipes"),
+    suite(Exclusive, "spring", 5, JAVA,
+        "Spring Cloud and zooid register on one service"),
     suite(Exclusive, "java", 10, JAVA,
         "the official Java client").first_tier(),
     suite(Exclusive, "rust", 5, &[],

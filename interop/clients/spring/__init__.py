@@ -1,0 +1,1 @@
+"""Spring Cloud and Zooid's commands share a service."""
