@@ -141,7 +141,8 @@ def inject_faults(world: World) -> None:
     steps = max(world.steps, world.count // STEP)
     for step in range(steps):
         world.writes(min(world.count, WRITTEN) // steps)
-        due = (world.count - WRITTEN) * (step + 1) // steps
+        # The bulk writer starts with a pause, which a short run could end within.
+        due = max(1, (world.count - WRITTEN) * (step + 1) // steps)
         eventually(lambda: world.bulk.count() >= due, lambda: f"writes in bulk go on: {world.source.state()}")
         world.trouble(step)
     world.load.end()
