@@ -32,7 +32,7 @@ pub enum ChildWrites {
 /// The answers of one server.
 ///
 /// A node whose ACL would deny this client the writes below it first gets a *working ACL*, and its own at the end. That
-/// adds entries for this client or else for the node's readers, so it reveals nothing to anybody else.
+/// adds entries for this client or else for the node's readers, so it reveals nothing to anyone else.
 pub struct Preflight {
     client: Client,
     /// The combinations of ACL and type that were probed.

@@ -15,6 +15,7 @@ use zooid_proto::{Jute as _, Reader};
 
 use crate::acl::{self, is_public};
 use crate::path::{absolute, ancestors, is_within, relative};
+use crate::tracker::OperationError;
 
 type Entries = Vec<Acl<'static>>;
 
@@ -49,22 +50,39 @@ impl TryFrom<RuleTexts> for Rules {
 }
 
 impl Rules {
-    /// Reads an ensemble's rules. Returns `None` if the server is Apache ZooKeeper, or a rule denies the list to this client.
+    /// Reads the rules of a target. Returns `None` if the server is Apache ZooKeeper, or denies the list to this client.
     ///
     /// # Errors
     /// The request fails, or the list is invalid.
     pub async fn read(client: &Client) -> Result<Option<Rules>, Error> {
+        match Rules::fetch(client).await {
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(None),
+            rules => rules,
+        }
+    }
+
+    /// Reads the rules of a source, for which unknown rules must not pass for none.
+    pub(crate) async fn read_source(client: &Client) -> Result<Rules, OperationError> {
+        match Rules::fetch(client).await {
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                Err(OperationError::Precondition(format!(
+                    "the server denies {RULE_LIST} to this user, so a copy could lose its subtree ACL. Upgrade the server, or log in as an administrator"
+                )))
+            }
+            rules => Ok(rules?.unwrap_or_default()),
+        }
+    }
+
+    async fn fetch(client: &Client) -> Result<Option<Rules>, Error> {
         // A follower may not yet have applied a rule that was just set.
         client.sync("/").await?;
-        match get_virtual_node(&expecting_denial(client), RULE_LIST).await {
-            Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(None),
-            // The rules of a long list are unknown, so this must not pass for a server without any.
-            data => (data?.as_deref().map(Rules::decode).transpose()).map_err(|_| Error::Refused {
-                op: "GetData",
-                path: RULE_LIST.to_owned(),
-                code: ErrorCode::MarshallingError.code(),
-            }),
-        }
+        let data = get_virtual_node(&expecting_denial(client), RULE_LIST).await?;
+        // The rules of a long list are unknown, so this must not pass for a server without any.
+        (data.as_deref().map(Rules::decode).transpose()).map_err(|_| Error::Refused {
+            op: "GetData",
+            path: RULE_LIST.to_owned(),
+            code: ErrorCode::MarshallingError.code(),
+        })
     }
 
     /// Decodes the data of [`RULE_LIST`].

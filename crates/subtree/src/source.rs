@@ -63,7 +63,7 @@ impl Source {
     /// Makes the entries of a live source carry the subtree ACLs that `client` can read.
     pub(crate) async fn read_rules(&mut self, client: &Client) -> Result<(), OperationError> {
         if let SourceKind::Live { root, rules, .. } = &mut self.0 {
-            let all = Rules::read(client).await?.unwrap_or_default();
+            let all = Rules::read_source(client).await?;
             *rules = all.mapped(&server_path(client, root), "/");
         }
         Ok(())

@@ -131,7 +131,7 @@ impl Conn {
             // A copy of Keeper's tree contains its flags as stored nodes, which must not reach
             // ClickHouse.
             OpCode::GetData if is_keeper => {
-                match self.answer_virtual_node((xid, zxid), body, out.len(), out) {
+                match self.answer_virtual_node((xid, zxid), body, false, out.len(), out) {
                     Some(_) => ErrorCode::Ok,
                     None => return ExtensionReply::NotAnExtension,
                 }
@@ -157,11 +157,13 @@ impl Conn {
 
     /// If a getData names a virtual node, replaces the output from `start` on with its reply, and
     /// returns whether the read enables the extensions. A virtual node has no ACL and fires no watch.
+    /// If a subtree ACL denies its path, the caller gets only the rule list, without which it cannot copy safely.
     #[inline(never)]
     pub(super) fn answer_virtual_node(
         &self,
         (xid, zxid): (i32, i64),
         body: &[u8],
+        is_denied: bool,
         start: usize,
         out: &mut Vec<u8>,
     ) -> Option<bool> {
@@ -171,8 +173,10 @@ impl Conn {
                 &self.shared.subtree_acls,
                 &self.shared.settings(),
                 &self.ids,
+                is_denied,
             )
             .into(),
+            _ if is_denied => return None,
             path => keeper::virtual_node(&self.shared, self.max_frame_bytes(), path)?,
         };
         let response = GetDataResponse {

@@ -270,11 +270,15 @@ impl Conn {
         };
         // Outside Keeper's dialect, a stored node takes precedence over a virtual one.
         if !is_extension
-            && reading.answer(op, xid, body, batch.out) == ErrorCode::NoNode
+            && let error @ (ErrorCode::NoNode | ErrorCode::NoAuth) =
+                reading.answer(op, xid, body, batch.out)
             && op == OpCode::GetData
         {
-            let ids = (xid, tree.last_processed_zxid());
-            if self.answer_virtual_node(ids, body, before, batch.out) == Some(true) {
+            let (ids, is_denied) = (
+                (xid, tree.last_processed_zxid()),
+                error == ErrorCode::NoAuth,
+            );
+            if self.answer_virtual_node(ids, body, is_denied, before, batch.out) == Some(true) {
                 self.dialect = Dialect::Extended;
             }
         }

@@ -90,7 +90,7 @@ pub async fn move_subtree(
 
 /// Fails if a rule within the source has no equal in the destination. Returns whether a rule protects a part of the source.
 async fn check_rules(client: &Client, from: &str, to: &str) -> Result<bool, OperationError> {
-    let rules = Rules::read(client).await?.unwrap_or_default();
+    let rules = Rules::read_source(client).await?;
     let (from, to) = (server_path(client, from), server_path(client, to));
     for (path, own) in &rules.0 {
         let Some(moved) = relative(path, &from).map(|rest| absolute(&to, rest)) else {

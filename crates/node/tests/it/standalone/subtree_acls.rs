@@ -488,19 +488,22 @@ fn the_rule_list_shows_entries_only_to_readers_and_never_a_hash() {
         ("/tried", trial),
     ]);
     let ann = fixture.connect(vec![user("ann:hash")]);
-    let (_, body) = fixture.call(ann, &raw(&get(RULE_LIST, false)));
-    let data = Reader::new(&body).raw().unwrap().unwrap();
-    let rules = RuleList::read(&mut Reader::new(data))
-        .unwrap()
-        .rules
-        .unwrap();
-    assert_eq!(
-        Vec::from_iter(rules.iter().map(|it| (&*it.path, it.acl.clone()))),
-        [
-            ("/ann", Some(vec![Acl::new(ALL, "digest", "ann:x")])),
-            ("/bob", None)
-        ]
-    );
+    let check = |fixture: &mut Fixture, others: &[_]| {
+        let (_, body) = fixture.call(ann, &raw(&get(RULE_LIST, false)));
+        let data = Reader::new(&body).raw().unwrap().unwrap();
+        let rules = RuleList::read(&mut Reader::new(data))
+            .unwrap()
+            .rules
+            .unwrap();
+        let own = ("/ann", Some(vec![Acl::new(ALL, "digest", "ann:x")]));
+        assert_eq!(
+            Vec::from_iter(rules.iter().map(|it| (&*it.path, it.acl.clone()))),
+            Vec::from_iter(std::iter::once(own).chain(others.iter().map(|it| (*it, None))))
+        );
+    };
+    check(&mut fixture, &["/bob"]);
+    fixture.commit([("/", rule(ALL, "digest", "root:hash"))]);
+    check(&mut fixture, &[]);
 }
 
 #[test]
