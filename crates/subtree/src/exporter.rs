@@ -1,6 +1,6 @@
 //! Writes a live subtree in one of the formats of [`export`](crate::export).
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::Path;
 
 use flate2::Compression;
@@ -14,6 +14,8 @@ use crate::path::is_within;
 use crate::source::{Item, Source};
 use crate::tracker::{OperationError, Problem, ProgressTracker};
 use crate::walk::Walker;
+
+const MAX_NAMED_FILES: usize = 10;
 
 /// Writes a live subtree. Unreadable nodes are omitted and reported, and masked ACLs are written and reported. Only an
 /// export without such problems gets the closing marker.
@@ -74,14 +76,39 @@ impl<'a> Exporter<'a> {
     /// Writes the subtree to a directory, which stays as it is unless the export is complete.
     ///
     /// # Errors
-    /// As [`Exporter::write`], or the directory has files that are not from an export.
-    pub async fn write_directory(&mut self, path: &Path) -> Result<(), OperationError> {
+    /// As [`Exporter::write`], or the directory is not an export. Without `deletes`, it has files that would be deleted.
+    pub async fn write_directory(
+        &mut self,
+        path: &Path,
+        deletes: bool,
+    ) -> Result<(), OperationError> {
         let mut directory = DirectoryWriter::create(path)?;
         self.write_files(&mut directory).await?;
-        if self.is_complete() {
-            directory.commit()?;
+        if !self.is_complete() {
+            return Ok(());
         }
-        Ok(())
+        let surplus = if deletes {
+            Vec::new()
+        } else {
+            directory.surplus()?
+        };
+        if !surplus.is_empty() {
+            let mut names: Vec<_> = surplus
+                .iter()
+                .take(MAX_NAMED_FILES)
+                .map(|it| it.display().to_string())
+                .collect();
+            names.extend(
+                (surplus.len() > MAX_NAMED_FILES)
+                    .then(|| format!("and {} more", surplus.len() - MAX_NAMED_FILES)),
+            );
+            return Err(OperationError::Output(io::Error::other(format!(
+                "nothing was changed, because {} has no node for these files: {}. Move or import them, or delete them with --delete",
+                self.root,
+                names.join(", ")
+            ))));
+        }
+        Ok(directory.commit()?)
     }
 
     async fn write_uncompressed(

@@ -1,13 +1,13 @@
 //! Stores the files of the [layout](super::layout) in a directory, which may be a Git work tree.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use super::layout::{
-    END, FORMAT_FILE, FileSink, GIT, Index, SUBTREE_ACL, UNTYPED, reject_stray_file,
+    END, FORMAT_FILE, FileSink, GIT, Index, SUBTREE_ACL, UNTYPED, is_field, reject_stray_file,
 };
 
 /// The subdirectory in which an export grows until it is complete.
@@ -45,22 +45,62 @@ impl DirectoryWriter {
         })
     }
 
+    /// Returns the nodes of the directory that the new export does not have. Only the user knows whether they are
+    /// outdated or new work.
+    pub(crate) fn surplus(&self) -> io::Result<Vec<PathBuf>> {
+        let (mut surplus, mut directories) = (Vec::new(), vec![PathBuf::new()]);
+        while let Some(directory) = directories.pop() {
+            let nodes = names(&self.root.join(&directory))?
+                .into_iter()
+                .filter(|name| !is_field(name));
+            for path in nodes.map(|name| directory.join(name)) {
+                if !self.staging.join(&path).exists() {
+                    surplus.push(path);
+                } else if fs::symlink_metadata(self.root.join(&path))?.is_dir() {
+                    directories.push(path);
+                }
+            }
+        }
+        surplus.sort();
+        Ok(surplus)
+    }
+
     /// Replaces the earlier export. The closing marker goes first and returns last, so an interruption leaves an
     /// incomplete export.
     pub(crate) fn commit(self) -> io::Result<()> {
         remove(&self.root.join(END))?;
-        let publish = |name: &Path| fs::rename(self.staging.join(name), self.root.join(name));
-        publish(FORMAT_FILE.as_ref())?;
+        let paths = |name: &OsStr| (self.staging.join(name), self.root.join(name));
+        publish(paths(FORMAT_FILE.as_ref()))?;
         for name in names(&self.root)?
             .iter()
             .filter(|name| *name != FORMAT_FILE)
         {
-            remove(&self.root.join(name))?;
+            clear(paths(name))?;
         }
         for name in names(&self.staging)?.iter().filter(|name| *name != END) {
-            publish(name.as_ref())?;
+            publish(paths(name))?;
         }
-        publish(END.as_ref())
+        publish(paths(END.as_ref()))
+    }
+}
+
+/// Removes `old`, except for Git's files in the directories that `new` has too.
+fn clear((new, old): (PathBuf, PathBuf)) -> io::Result<()> {
+    if !(new.is_dir() && fs::symlink_metadata(&old)?.is_dir()) {
+        return remove(&old);
+    }
+    for name in names(&old)? {
+        clear((new.join(&name), old.join(&name)))?;
+    }
+    Ok(())
+}
+
+fn publish((new, old): (PathBuf, PathBuf)) -> io::Result<()> {
+    match fs::rename(&new, &old) {
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => names(&new)?
+            .iter()
+            .try_for_each(|name| publish((new.join(name), old.join(name)))),
+        renamed => renamed,
     }
 }
 

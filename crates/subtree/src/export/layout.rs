@@ -4,6 +4,7 @@
 //! with `@` hold its fields. A node name that starts with `@` or `.git` gets an `@` in front.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io::{self, Read};
 use std::time::Duration;
 
@@ -35,6 +36,24 @@ pub(super) const GIT: &str = ".git";
 const MAX_METADATA_BYTES: u64 = 8 << 20;
 /// Replaces `/` in index keys, so that they sort in walk order. No node name contains it.
 const SEPARATOR: &str = "\0";
+
+/// Whether an export can write a file of this name for a node's field.
+pub(super) fn is_field(name: &OsStr) -> bool {
+    let fields = [
+        DATA,
+        NULL,
+        ACL,
+        SUBTREE_ACL,
+        EPHEMERAL,
+        CONTAINER,
+        TTL,
+        NEXT_SEQUENCE,
+        FORMAT_FILE,
+        UNTYPED,
+        END,
+    ];
+    fields.iter().any(|field| name == *field)
+}
 
 /// Stores files by their relative paths. The path of a directory ends with a slash.
 pub(crate) trait FileSink {

@@ -48,7 +48,7 @@ pub(super) async fn export(shell: &mut Shell, args: Args) -> ShellResult {
         !is_stdout && (is_directory || fs::symlink_metadata(path).is_err() || path.is_file());
     let written = match (is_stdout, is_directory, is_replaced) {
         (true, ..) => exporter.write(format, &mut shell.out).await,
-        (_, true, _) => exporter.write_directory(path).await,
+        (_, true, _) => exporter.write_directory(path, args.has("delete")).await,
         (.., true) => replace_file(&mut exporter, format, path).await,
         _ => write_through(&mut exporter, format, path).await,
     };

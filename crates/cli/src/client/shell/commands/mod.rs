@@ -89,8 +89,8 @@ commands! {
         "Compare two subtrees, or an export with a subtree (-q omit the changed lines)";
     "edit" "path" ["" "p"] SESSION edit::edit,
         "Edit the data in $EDITOR; fails if another client changes it meanwhile";
-    "export" "path [file]" ["" "p"] SESSION export::export,
-        "Write a subtree as JSON or, depending on the file name, as .json.gz, .tar, .tar.gz or a directory (dir/)";
+    "export" "[--delete] path [file]" ["delete" "p"] SESSION export::export,
+        "Write a subtree as JSON or, depending on the file name, as .json.gz, .tar, .tar.gz or a directory (dir/; --delete remove its files that have no node)";
     "find" "[-name pattern] [-larger size] [-smaller size] [-newer time] [-older time] [-owner session] [-ephemeral] [-depth levels] [-s] [-delete [-rate n]] path" ["name: larger: smaller: newer: older: owner: ephemeral depth: s delete rate:" "p"] SESSION search::find,
         "List matching nodes (-s with size and time, -delete remove them instead, at 1000 or -rate per second); a time is 2h, 14:03, a date or a zxid";
     "get" "[-s] [-w] [-b] [-x] path" ["s w b x raw" "p"] SESSION nodes::get,
