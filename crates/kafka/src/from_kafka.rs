@@ -234,6 +234,35 @@ impl KafkaImporter<'_> {
     ) -> anyhow::Result<()> {
         tracing::info!("comparing the topics with the target, to find earlier conflicts");
         let mut contents = SourceContents::default();
+        let add = |change: Change, is_replicated| {
+            target.add_content(&mut contents, change.hashed(), is_replicated)
+        };
+        self.read_changes(states, applied, add).await?;
+        let mut nodes = target.find_conflicts(contents).await?;
+        if !nodes.is_empty() {
+            let observe = |change: Change, is_replicated| {
+                let Change {
+                    path, kind, data, ..
+                } = change.hashed();
+                match (kind, data, is_replicated) {
+                    (Kind::Delete, _, true) => nodes.observe_deleted(&path),
+                    (Kind::Delete, ..) | (_, None, _) => {}
+                    (_, Some(hash), true) => nodes.observe_replicated(&path, &hash),
+                    (_, Some(hash), false) => nodes.observe_later(&path, &hash),
+                }
+            };
+            self.read_changes(states, applied, observe).await?;
+        }
+        target.keep_differing(nodes).await
+    }
+
+    /// Passes each message of the topics to `visit`, with whether the target has had its data by the zxid `applied`.
+    async fn read_changes(
+        &self,
+        states: &[TopicState],
+        applied: i64,
+        mut visit: impl FnMut(Change, bool) + Send,
+    ) -> anyhow::Result<()> {
         for (index, state) in states.iter().enumerate() {
             let others = prefixes(&states[..index]);
             let add = |_, _, message| {
@@ -243,13 +272,13 @@ impl KafkaImporter<'_> {
                     // The data of an ACL change was read later, and can be that of a change which the topic does not have yet.
                     let is_replicated =
                         message.position.zxid <= applied && message.change.kind != Kind::Acl;
-                    target.add_content(&mut contents, message.change.hashed(), is_replicated);
+                    visit(message.change, is_replicated);
                 }
                 Ok(())
             };
             topic::read(&self.kafka, &state.topic, &state.ranges, add).await?;
         }
-        target.find_conflicts(contents).await
+        Ok(())
     }
 
     /// Makes the target equal to the tree in the topics.

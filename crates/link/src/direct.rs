@@ -17,6 +17,7 @@ use crate::location::{SourceGuard, SourceMatch};
 use crate::metrics::{Lag, Metrics};
 use crate::mirror::{RULE_CHECK_INTERVAL, SourceContents, SourceTree, Target};
 use crate::nodes::SourceNodeClient;
+use crate::past_values::read_past_values;
 use crate::session::renew_target_session;
 use crate::source::{ChangeBatch, Source, SourceItem};
 use crate::stream::{SourceEndpoints, StreamEndReason, without_api_advice};
@@ -120,7 +121,7 @@ impl DirectLink<'_> {
             source.expect_ensemble(self.source_id),
             SourceContents::default(),
         );
-        let start = loop {
+        let (start, until) = loop {
             match source.next_item().await.context("cannot read the source")? {
                 SourceItem::ScanNodes(nodes) => {
                     self.metrics.lock().last_contact_ms = now_ms();
@@ -130,7 +131,7 @@ impl DirectLink<'_> {
                     }
                 }
                 SourceItem::ScanRestart => contents = SourceContents::default(),
-                SourceItem::ScanEnd { cursor, .. } => break cursor_zxid(&cursor),
+                SourceItem::ScanEnd { cursor, until } => break (cursor_zxid(&cursor), until),
                 SourceItem::Unreachable(reason) => {
                     tracing::warn!(reason, "source member unavailable, trying the others")
                 }
@@ -144,7 +145,15 @@ impl DirectLink<'_> {
         {
             contents.forget_data();
         }
-        target.find_conflicts(contents).await
+        let mut nodes = target.find_conflicts(contents).await?;
+        let (source, period) = ((self.members, self.source_id), (cursor_text(cursor), until));
+        if let Err(error) =
+            read_past_values(source, target.map().source_roots(), period, &mut nodes).await
+        {
+            let reason = error.downcast::<StreamEndReason>()?;
+            tracing::warn!(%reason, "cannot check for conflicts in the nodes that the source has changed since the checkpoint");
+        }
+        target.keep_differing(nodes).await
     }
 
     /// Reads the source's subtree ACLs, if they may have changed.

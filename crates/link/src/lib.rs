@@ -28,6 +28,7 @@ mod node;
 pub mod nodes;
 mod options;
 mod outage;
+mod past_values;
 mod path_map;
 mod progress;
 pub mod promote;

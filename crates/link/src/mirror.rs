@@ -53,7 +53,7 @@ use acl_check::UnverifiedAcls;
 use batch::{Batch, MAX_CACHED_NODES, WrittenVersions};
 use decision::ConflictKind;
 pub use full_sync::{MassDeletionError, SourceTree};
-pub use kept::SourceContents;
+pub use kept::{SourceContents, UnverifiedNodes};
 use pipeline::InFlightMulti;
 pub use protection::RULE_CHECK_INTERVAL;
 use protection::RuleState;

@@ -8,10 +8,10 @@ from .pair import Pair
 
 def test_a_restarted_link_keeps_what_other_clients_have_written(folder):
     pair = Pair(folder)
-    names = ("kept", "unnoticed", "while-stopped", "deleted", "untouched", "after-restart")
+    names = ("kept", "unnoticed", "while-stopped", "deleted", "untouched", "after-restart", "unseen", "unseen-deleted")
     for name in names:
         pair.carry(name)
-    for name in ("kept", "unnoticed"):
+    for name in ("kept", "unnoticed", "unseen", "unseen-deleted"):
         pair.there.set(f"/copy/{name}", b"local")
     pair.here.set("/app/kept", b"1")
     pair.carry("past-the-conflict")
@@ -19,9 +19,10 @@ def test_a_restarted_link_keeps_what_other_clients_have_written(folder):
     assert pair.there.get("/zooid/links/one/kept") == b'{"format":1,"paths":"a7fMtDecz9A="}'
     for name in ("while-stopped", "deleted"):
         pair.there.set(f"/copy/{name}", b"local")
-    for name in ("kept", "while-stopped", "untouched"):
+    for name in ("kept", "while-stopped", "untouched", "unseen", "unseen"):
         pair.here.set(f"/app/{name}", b"2")
-    pair.here.delete("/app/deleted")
+    for name in ("deleted", "unseen-deleted"):
+        pair.here.delete(f"/app/{name}")
     pair.link.start()
     pair.carry("restarted")
     pair.there.set("/copy/after-restart", b"local")

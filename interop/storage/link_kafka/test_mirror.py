@@ -301,14 +301,15 @@ def test_rules_counters_and_conflicts_travel_through_a_topic(world):
         done = zooid("subtree-acl", "set", path, "ip:192.0.2.1:cdrwa", "--data-dir", source.members[0].data)
         assert done.returncode == 0, done.stderr
 
-    for path in ("/app", "/app/first", "/app/local", "/app/0412345678"):
+    for path in ("/app", "/app/first", "/app/local", "/app/unseen", "/app/plain", "/app/0412345678"):
         here.create(path)
     protect("/app/first")
     folder = os.path.join(world.folder, "with-rules")
     to = brokers.to_kafka(folder, source, world.cluster.address, "--map", "/app=protected")
     back = brokers.from_kafka(folder, world.cluster.address, target, "--topic", "protected")
     eventually(lambda: "full sync complete" in back.log(), back.log_tail)
-    there.set("/app/local", b"theirs")
+    for path in ("/app/local", "/app/unseen"):
+        there.set(path, b"theirs")
     protect("/app/second")
     for path in ("/app/0498765432", "/app/second"):
         here.create(path)
@@ -317,13 +318,19 @@ def test_rules_counters_and_conflicts_travel_through_a_topic(world):
         with pytest.raises(wire.Refused):
             target.members[0].client().get(path)
     back.stop()
+    for path in ("/app/unseen", "/app/plain"):
+        here.set(path, b"ours")
+    # A new producer has not seen the counter of this name's parent.
+    to.stop()
+    to.start()
+    here.set("/app/0412345678", b"ours")
     back.start()
     eventually(lambda: "resuming from the checkpoint" in back.log(), back.log_tail)
     here.set("/app/local", b"ours")
     here.create("/app/end")
     world.reaches(target, "/app/end", to, back)
-    assert there.get("/app/local") == b"theirs"
-    assert there.create("/app/n-", flags=wire.SEQUENTIAL) == "/app/n-0000000006"
+    assert [there.get(f"/app/{name}") for name in ("local", "unseen", "plain")] == [b"theirs", b"theirs", b"ours"]
+    assert there.create("/app/n-", flags=wire.SEQUENTIAL) == "/app/n-0000000008"
     for link in (to, back):
         link.kill()
     for ensemble in (source, target):

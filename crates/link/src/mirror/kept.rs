@@ -1,8 +1,8 @@
 //! Remembers across restarts which nodes of the target other clients have changed.
 //!
 //! A running link recognises such a node by its version. A new instance knows no versions, so it takes a node for
-//! another client's if it is in the stored set, if it is newer than the checkpoint, or if it differs from a source node
-//! that is not.
+//! another client's if it is in the stored set, if it is newer than the checkpoint, or if it has a value that the
+//! source has had neither at the checkpoint nor since.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
@@ -50,6 +50,57 @@ struct SourceContent {
     acl: u64,
 }
 
+/// The replicas whose originals have changed since the checkpoint, so that only the source's past can vouch for them.
+#[derive(Debug, Default)]
+pub struct UnverifiedNodes(HashMap<String, UnverifiedNode>);
+
+#[derive(Debug)]
+struct UnverifiedNode {
+    data: TargetData,
+    /// Whether it differs from the source at the checkpoint, if that value is known.
+    differs: Option<bool>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct TargetData(PathHash);
+
+impl TargetData {
+    /// Null and empty data are no conflict: a full sync may have left the one for the other.
+    fn equals(self, source: PathHash) -> bool {
+        self.0 == source || source == PathHash::default() && self.0 == short_hash(b"")
+    }
+}
+
+impl UnverifiedNodes {
+    /// Whether no further value of the source can change the result.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Takes the SHA-256 of a value that a node had at or before the checkpoint. The last one counts.
+    pub fn observe_replicated(&mut self, path: &str, hash: &[u8]) {
+        if let (Some(node), Some(hash)) = (self.0.get_mut(path), hash.first_chunk()) {
+            node.differs = Some(!node.data.equals(*hash));
+        }
+    }
+
+    /// Takes a deletion at or before the checkpoint, which voids the node's earlier values.
+    pub fn observe_deleted(&mut self, path: &str) {
+        if let Some(node) = self.0.get_mut(path) {
+            node.differs = None;
+        }
+    }
+
+    /// Takes the SHA-256 of a value that a node has had at or after the checkpoint. Replacing an equal one loses nothing.
+    pub fn observe_later(&mut self, path: &str, hash: &[u8]) {
+        if let (Some(node), Some(hash)) = (self.0.get(path), hash.first_chunk())
+            && node.data.equals(*hash)
+        {
+            self.0.remove(path);
+        }
+    }
+}
+
 impl Target {
     /// Whether a link that resumes must call [`Target::find_conflicts`] first.
     pub fn keeps_conflicts(&self) -> bool {
@@ -82,31 +133,48 @@ impl Target {
         }
     }
 
-    /// Reads the target's subtrees, and learns the versions that this instance would know had it written them.
+    /// Reads the target's subtrees, and learns the versions that this instance would know had it written them. Returns
+    /// the nodes for [`Target::keep_differing`], by their paths in the source.
     ///
     /// # Errors
     /// A node is unreadable, or those of [`Target::apply`].
-    pub async fn find_conflicts(&mut self, contents: SourceContents) -> anyhow::Result<()> {
+    pub async fn find_conflicts(
+        &mut self,
+        contents: SourceContents,
+    ) -> anyhow::Result<UnverifiedNodes> {
         let (roots, mut progress) = (self.options.map.target_roots(), ProgressLog::default());
         self.versions.reserve(contents.0.len());
         loop {
             let (client, mut kept, mut count) = (self.client.clone(), KeptNodes::default(), 0);
+            let mut unverified = UnverifiedNodes::default();
             let walked = walk(&client, &roots, |found| {
                 count += 1;
                 progress.report("reading the target", count, None);
                 let key = self.hasher.hash_one(&found.path);
                 let source = contents.0.get(&key);
-                let differs = source.and_then(|it| it.data).is_some_and(|hash| {
-                    // Null and empty data are no conflict: a full sync may have left the one for the other.
-                    let data = found.data.as_deref().unwrap_or_default();
-                    hash != short_hash(data) && !(data.is_empty() && hash == PathHash::default())
-                });
+                let data = TargetData(short_hash(found.data.as_deref().unwrap_or_default()));
+                let replicated = source.and_then(|it| it.data);
+                let differs = replicated.is_some_and(|hash| !data.equals(hash));
                 // A later node that only the target has is no replica. A full sync decides about it.
                 let is_replica = source.is_some() || found.stat.czxid <= self.checkpoint_zxid;
                 if differs || is_replica && self.was_changed_by_others(&found.path, &found.stat) {
                     kept.set(&found.path, true);
                     self.versions.record(&found.path, Some(Expected::Foreign));
-                } else if let Some(source) = source {
+                    return;
+                }
+                if is_replica
+                    && replicated.is_none()
+                    && let Some(path) = self.options.map.from(&found.path)
+                {
+                    unverified.0.insert(
+                        path,
+                        UnverifiedNode {
+                            data,
+                            differs: None,
+                        },
+                    );
+                }
+                if let Some(source) = source {
                     self.versions
                         .record(&found.path, Some(Expected::Version(found.stat.version)));
                     if self.unverified.has_earlier_conflicts
@@ -123,17 +191,33 @@ impl Target {
                     // This drops the paths of deleted nodes.
                     let before = &self.versions.kept;
                     kept.is_changed = before.is_changed || before.hashes != kept.hashes;
-                    if !kept.hashes.is_empty() {
-                        tracing::warn!(
-                            nodes = kept.hashes.len(),
-                            "keeping the target's version of nodes that other clients have changed"
-                        );
-                    }
                     self.versions.kept = kept;
-                    return self.store_kept().await;
+                    return Ok(unverified);
                 }
             }
         }
+    }
+
+    /// Completes [`Target::find_conflicts`], once `nodes` has seen the values that the source still knows.
+    ///
+    /// # Errors
+    /// Those of [`Target::apply`].
+    pub async fn keep_differing(&mut self, nodes: UnverifiedNodes) -> anyhow::Result<()> {
+        let differing = nodes
+            .0
+            .iter()
+            .filter(|(_, node)| node.differs == Some(true));
+        for path in differing.filter_map(|(path, _)| self.options.map.to(path)) {
+            self.versions.record(&path, Some(Expected::Foreign));
+        }
+        let nodes = self.versions.kept.hashes.len();
+        if nodes > 0 {
+            tracing::warn!(
+                nodes,
+                "keeping the target's version of nodes that other clients have changed"
+            );
+        }
+        self.store_kept().await
     }
 
     /// Whether an earlier instance has kept a node, or it has changed while none ran.

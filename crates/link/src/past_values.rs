@@ -1,0 +1,86 @@
+//! Reads the values that the source's nodes have had since a link's checkpoint.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use serde::Deserialize;
+use zooid_model::id::parse_id;
+
+use crate::change::NULL_HASH;
+use crate::mirror::UnverifiedNodes;
+use crate::stream::{SourceEndpoints, Stream, StreamOptions, StreamUpdate};
+
+#[derive(Deserialize)]
+struct HashedEvent {
+    path: String,
+    #[serde(flatten)]
+    after: HashedValue,
+    before: Option<HashedValue>,
+}
+
+#[derive(Deserialize)]
+struct HashedValue {
+    /// `Some(None)` for null data, and `None` if the event does not show the data.
+    #[serde(default, deserialize_with = "present")]
+    #[expect(clippy::option_option, reason = "JSON tells null from absent")]
+    sha256: Option<Option<String>>,
+}
+
+#[expect(clippy::option_option, reason = "JSON tells null from absent")]
+fn present<'a, D: serde::Deserializer<'a>>(json: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(json).map(Some)
+}
+
+impl HashedValue {
+    fn hash(self) -> anyhow::Result<Option<Vec<u8>>> {
+        let decode = |digits: Option<String>| digits.map_or(Ok(NULL_HASH.to_vec()), hex::decode);
+        Ok(self.sha256.map(decode).transpose()?)
+    }
+}
+
+/// Shows `nodes` the values before and after each change of the subtrees `roots`, from `cursor` up to the zxid `until`.
+///
+/// # Errors
+/// A [`StreamEndReason`](crate::StreamEndReason) if the source cannot tell, or an event is invalid.
+pub(crate) async fn read_past_values(
+    (members, ensemble): (&SourceEndpoints, &str),
+    roots: Vec<String>,
+    (cursor, until): (&str, i64),
+    nodes: &mut UnverifiedNodes,
+) -> anyhow::Result<()> {
+    let options = StreamOptions {
+        from: cursor.to_owned(),
+        prefixes: roots,
+        data: "hash".to_owned(),
+        before: true,
+        patience: Duration::MAX,
+    };
+    let mut stream = Stream::new(members, options)?.expect_ensemble(ensemble);
+    // A cursor within a transaction is no zxid.
+    let is_end = |cursor: &str| parse_id(cursor).is_some_and(|zxid| zxid >= until);
+    let mut has_ended = is_end(cursor);
+    while !(has_ended || nodes.is_empty()) {
+        let StreamUpdate::Events(events) = stream.next().await? else {
+            continue;
+        };
+        for event in events {
+            has_ended |= event.id.as_deref().is_some_and(is_end);
+            if !event.kind.is_empty() {
+                continue;
+            }
+            let HashedEvent {
+                path,
+                after,
+                before,
+            } = serde_json::from_str(&event.data).context("invalid change event")?;
+            if let Some(hash) = before.map(HashedValue::hash).transpose()?.flatten() {
+                nodes.observe_replicated(&path, &hash);
+                nodes.observe_later(&path, &hash);
+            }
+            if let Some(hash) = after.hash()? {
+                nodes.observe_later(&path, &hash);
+            }
+        }
+    }
+    Ok(())
+}
