@@ -1,6 +1,6 @@
 //! Applies topics to a target: first the tree that they hold, then each change in source order.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use zooid_link::supervisor::{CHECKPOINT_INTERVAL, Shutdown, Supervisor};
 use zooid_link::{Change, Kind, PathMap, Rules, SourceCounters, SourceRules, Target, now_ms};
 use zooid_model::id::HexId;
 use zooid_model::link::Problems;
+use zooid_proto::path::parent;
 
 use crate::client::Kafka;
 use crate::merge::{Cursor, Discontinuity, Partition, PartitionMerger, is_in, next_index};
@@ -261,7 +262,7 @@ impl KafkaImporter<'_> {
         &self,
         states: &[TopicState],
         applied: i64,
-        mut visit: impl FnMut(Change, bool) + Send,
+        mut visit: impl FnMut(Change, bool),
     ) -> anyhow::Result<()> {
         for (index, state) in states.iter().enumerate() {
             let others = prefixes(&states[..index]);
@@ -297,7 +298,6 @@ impl KafkaImporter<'_> {
         let mut staged = target.begin_full_sync().await?;
         for (index, state) in states.iter().enumerate() {
             let others = prefixes(&states[..index]);
-            let mut unnumbered = HashSet::new();
             let mut indices: HashMap<i32, Option<u64>> = HashMap::new();
             topic::read(
                 &self.kafka,
@@ -309,12 +309,8 @@ impl KafkaImporter<'_> {
                     if let Message::Change(message) = message
                         && !is_in(&message, &others)
                     {
-                        // Tombstones still show the numbers of deleted sequential nodes.
-                        let path = &message.change.path;
-                        if message.is_unnumbered {
-                            unnumbered.insert(path.clone());
-                        } else if !unnumbered.contains(path) {
-                            staged.counters.record_name(path);
+                        if let Some(parent) = parent(&message.change.path) {
+                            staged.counters.record(parent, message.parent_counter);
                         }
                         tree.take(partition, offset, message);
                     }
@@ -403,7 +399,7 @@ impl KafkaImporter<'_> {
             .iter()
             .map(|state| (state.topic.as_str().into(), state.checkpoint.unreadable));
         let mut unreadable: HashMap<Arc<str>, u64> = unreadable.collect();
-        let (mut counters, mut unnumbered) = (SourceCounters::default(), HashSet::new());
+        let (mut counters, mut parent_counters) = (SourceCounters::default(), HashMap::new());
         let mut rule_checks =
             interval_at(Instant::now() + RULE_CHECK_INTERVAL, RULE_CHECK_INTERVAL);
         rule_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -442,10 +438,10 @@ impl KafkaImporter<'_> {
                             target.set_source_contact(mark.time);
                             unreadable.insert(topic.clone(), mark.unreadable);
                             has_new_rules |= rules.update(&topic, mark);
-                        } else if let Some(Message::Change(ChangeMessage { is_unnumbered: true, change, .. })) = &message
+                        } else if let Some(Message::Change(ChangeMessage { parent_counter: next @ 1.., change, .. })) = &message
                             && change.kind == Kind::Create
                         {
-                            unnumbered.insert((change.zxid, change.path.clone()));
+                            parent_counters.insert((change.zxid, change.path.clone()), *next);
                         }
                         if let Err(discontinuity) = merge.push(&topic, partition, offset, message) {
                             return Ok(Some(discontinuity));
@@ -458,11 +454,12 @@ impl KafkaImporter<'_> {
                         batch.changes.iter().for_each(|change| coverage.observe_change(change));
                         // Changes that came from the target are not sent back.
                         if !batch.origins.iter().any(|origin| origin == target.id()) {
-                            record_counters(&mut counters, &batch.changes, &unnumbered);
+                            record_counters(&mut counters, &batch.changes, &parent_counters);
+                            target.expect_counters(&counters);
                             target.apply(batch.changes, &batch.origins, merge.cursor()).await?;
                         }
                     }
-                    unnumbered.retain(|(zxid, _)| *zxid > merge.last_zxid());
+                    parent_counters.retain(|(zxid, _), _| *zxid > merge.last_zxid());
                     if let Some(time) = complete_at.filter(|time| *time != 0) {
                         self.metrics.lock().lag = Lag::CompleteAt(time);
                     }
@@ -477,22 +474,18 @@ impl KafkaImporter<'_> {
     }
 }
 
-/// Messages carry no counters, so these are inferred from the names of sequential nodes. `unnumbered` has the
-/// creates whose names only look like that.
+/// `parent_counters` has the header of each create that has one, by its zxid and path.
 fn record_counters(
     counters: &mut SourceCounters,
     changes: &[Change],
-    unnumbered: &HashSet<(i64, String)>,
+    parent_counters: &HashMap<(i64, String), u32>,
 ) {
     for change in changes {
-        match change.kind {
-            Kind::Create
-                if !unnumbered.is_empty()
-                    && unnumbered.contains(&(change.zxid, change.path.clone())) => {}
-            Kind::Create => counters.record_name(&change.path),
-            Kind::Delete => counters.forget(&change.path),
-            _ => {}
-        }
+        let next = match change.kind == Kind::Create && !parent_counters.is_empty() {
+            true => parent_counters.get(&(change.zxid, change.path.clone())),
+            false => None,
+        };
+        counters.observe(change, next.copied().unwrap_or(0));
     }
 }
 

@@ -297,7 +297,7 @@ mod tests {
         };
         let position = Position { zxid, index };
         Message::Change(ChangeMessage {
-            is_unnumbered: false,
+            parent_counter: 0,
             position,
             is_state: false,
             origins: Vec::new(),

@@ -21,8 +21,8 @@ const BATCH_FRAMING_BYTES: usize = 100;
 /// The lengths of a header's name and value.
 const HEADER_FRAMING_BYTES: usize = 6;
 
-/// The header of a node whose name ends in ten digits that its parent's counter has not reached.
-pub(crate) const UNNUMBERED: (&str, &str) = ("sequential", "false");
+/// The header with the sequence counter of the node's parent.
+pub(crate) const PARENT_COUNTER: &str = "parentCounter";
 
 /// The most common ACL, which is recognised without parsing.
 const OPEN: &str = r#"[{"id":"anyone","permissions":"cdrwa","scheme":"world"}]"#;
@@ -80,6 +80,13 @@ pub(crate) struct Checkpoint {
         skip_serializing_if = "Rules::is_empty"
     )]
     pub(crate) rules: Rules,
+    /// Whether the messages since the start of the tree have the header [`PARENT_COUNTER`].
+    #[serde(
+        default,
+        rename = "counters",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub(crate) has_counters: bool,
 }
 
 /// The rules of a checkpoint whose producer may not list them. No topic holds that path.
@@ -116,8 +123,8 @@ pub(crate) struct ChangeMessage {
     pub(crate) is_state: bool,
     /// The source, followed by the ensembles that the change passed through before.
     pub(crate) origins: Vec<String>,
-    /// Set if the digits at the end of the node's name are known not to be a sequence number.
-    pub(crate) is_unnumbered: bool,
+    /// The number of the parent's next sequential child, or 0 if the message does not tell.
+    pub(crate) parent_counter: u32,
     pub(crate) change: Change,
 }
 
@@ -306,7 +313,7 @@ fn read_parts(
         },
         is_state,
         origins: origins.map(str::to_owned).collect(),
-        is_unnumbered: header(UNNUMBERED.0) == Some(UNNUMBERED.1),
+        parent_counter: header(PARENT_COUNTER).map_or(Ok(0), str::parse)?,
         change,
     })))
 }

@@ -26,9 +26,9 @@ use zooid_model::id::{HexId, parse_id};
 use zooid_proto::reserved::{LINKS, POLICY, is_policy};
 
 use crate::client::{Kafka, TopicSettings};
-use crate::message::{self, Checkpoint, Message, Position, Record, UNNUMBERED};
+use crate::message::{self, Checkpoint, Message, PARENT_COUNTER, Position, Record};
 use crate::node_cache::NodeCache;
-use crate::parent_counters::ParentCounters;
+use crate::parent_counters::{ParentCounters, numbered_parent};
 use crate::sender::{SendError, Sender};
 use crate::topic::{self, OffsetRange, PartitionTail, TopicProperties};
 
@@ -341,6 +341,7 @@ impl KafkaExporter {
                 source: Some(self.guard.location().clone()),
                 abandoned: before.and_then(|mark| mark.abandoned),
                 rules: before.map(|mark| mark.rules.clone()).unwrap_or_default(),
+                has_counters: true,
             };
             match sender.first(mark.record()?, range.partition).await {
                 Ok(offset) => late.push(OffsetRange {
@@ -407,6 +408,9 @@ fn start(tails: &[PartitionTail], prefixes: &[String]) -> ExportStart {
     }
     if marks.iter().any(|mark| mark.prefixes != prefixes) {
         return ExportStart::Tree("--map has changed");
+    }
+    if marks.iter().any(|mark| !mark.has_counters) {
+        return ExportStart::Tree("the topic has no sequence counters");
     }
     // Their names are not stored, and this start may have other credentials.
     if marks.iter().any(|mark| mark.unreadable > 0) {
@@ -526,7 +530,7 @@ impl ExportAttempt<'_> {
         for event in events {
             let id = event.id.as_deref();
             if event.kind.is_empty()
-                && let Some(change) = self.decode(&event.data)?
+                && let Some((change, counter)) = self.decode(&event.data)?
             {
                 let inside = id
                     .and_then(|id| id.split_once('.'))
@@ -539,7 +543,7 @@ impl ExportAttempt<'_> {
                     },
                     zxid: change.zxid,
                 };
-                changes.push((self.last, change));
+                changes.push((self.last, change, counter));
             }
             if let Some(id) = id.filter(|id| !id.contains('.')) {
                 let zxid = parse_id(id).context("an event has an invalid cursor")?;
@@ -559,7 +563,7 @@ impl ExportAttempt<'_> {
         }
         let time = changes
             .last()
-            .map_or(self.last_contact_ms, |(_, change)| change.time);
+            .map_or(self.last_contact_ms, |(_, change, _)| change.time);
         if self.rules_due <= Instant::now() {
             let Some(rules) = self.link.nodes.rules_at(member).await else {
                 return Ok(Err(SendError::Unreachable(POLICY.to_owned())));
@@ -597,8 +601,8 @@ impl ExportAttempt<'_> {
         }
     }
 
-    /// Returns `None` for a node that the link may not read.
-    fn decode(&mut self, text: &str) -> anyhow::Result<Option<Change>> {
+    /// Returns a change with its parent's counter, or `None` for a node that the link may not read.
+    fn decode(&mut self, text: &str) -> anyhow::Result<Option<(Change, Option<u32>)>> {
         let decoded = DecodedChange::parse(text)?;
         self.coverage.observe(&decoded);
         if is_policy(decoded.path()) {
@@ -607,21 +611,21 @@ impl ExportAttempt<'_> {
         let DecodedChange::Visible(change, metadata) = decoded else {
             return Ok(None);
         };
-        self.counters.observe(&change, &metadata);
+        let counter = self.counters.observe(&change, &metadata);
         if change.kind == Kind::State {
             self.audit.observe(&change.path, &metadata);
         }
-        Ok(Some(change))
+        Ok(Some((change, counter)))
     }
 
     async fn send(
         &mut self,
-        changes: Vec<(Position, Change)>,
+        changes: Vec<(Position, Change, Option<u32>)>,
         member: usize,
     ) -> anyhow::Result<Result<(), SendError>> {
         let mut fresh = Vec::with_capacity(changes.len());
-        let mut origins = Vec::with_capacity(changes.len());
-        for (position, change) in changes {
+        let mut headers = Vec::with_capacity(changes.len());
+        for (position, change, mut counter) in changes {
             if is_within(&change.path, LINKS) {
                 self.track_origins(&change);
                 continue;
@@ -641,14 +645,22 @@ impl ExportAttempt<'_> {
             }
             let mut links = self.links.iter();
             let link = links.find(|(session, _)| *session == change.session && !is_state);
-            origins.push(link.map(|(_, origins)| Bytes::from(origins.clone())));
+            let origins = link.map(|(_, origins)| Bytes::from(origins.clone()));
+            // This message replaces the node's earlier one, so it must not lose the counter.
+            if let Some(parent) = numbered_parent(&change.path).filter(|_| counter.is_none()) {
+                counter = self.parent_counter(parent, member).await?;
+                if counter.is_none() {
+                    return Ok(Err(SendError::Unreachable(parent.to_owned())));
+                }
+            }
+            headers.push((origins, counter));
             fresh.push((position, change));
         }
         let asked = match self.look_up(&fresh, member).await? {
             Ok(asked) => asked,
             Err(error) => return Ok(Err(error)),
         };
-        for ((position, mut change), before) in fresh.into_iter().zip(origins) {
+        for ((position, mut change), (before, counter)) in fresh.into_iter().zip(headers) {
             if change.kind == Kind::Acl {
                 match asked.get(&change.path) {
                     Some(Some(node)) => change.data.clone_from(&node.data),
@@ -670,12 +682,8 @@ impl ExportAttempt<'_> {
             }
             let origins = (self.link.ensemble.clone(), before);
             let index = if is_state { 0 } else { position.index };
-            let is_unnumbered = self.counters.is_unnumbered(&change.path);
             let mut record = message::record(change, index, attributes, &origins);
-            (record.headers).extend(
-                is_unnumbered
-                    .then_some((UNNUMBERED.0, Bytes::from_static(UNNUMBERED.1.as_bytes()))),
-            );
+            (record.headers).extend(counter.map(|next| (PARENT_COUNTER, next.to_string().into())));
             if let Err(error) = self
                 .put(record, at, if is_state { 0 } else { position.zxid })
                 .await?
@@ -684,6 +692,15 @@ impl ExportAttempt<'_> {
             }
         }
         Ok(Ok(()))
+    }
+
+    /// Returns `None` if the member fails.
+    async fn parent_counter(&mut self, parent: &str, member: usize) -> anyhow::Result<Option<u32>> {
+        if let Some(known) = self.counters.get(parent) {
+            return Ok(Some(known));
+        }
+        let found = self.link.nodes.counter_at(member, parent).await?;
+        Ok(found.inspect(|next| self.counters.insert(parent, *next)))
     }
 
     async fn put(
@@ -824,6 +841,7 @@ impl ExportAttempt<'_> {
                 source: Some(self.link.guard.location().clone()),
                 abandoned: self.abandoned,
                 rules: self.rules.clone(),
+                has_counters: true,
             };
             let record = mark.record()?;
             if let Err(error) = self.sender.send(record, at, 0).await {
@@ -878,6 +896,7 @@ mod tests {
                 tree,
                 prefixes: vec!["/a".to_owned()],
                 partitions: 2,
+                has_counters: true,
                 ..Checkpoint::default()
             }),
             after_checkpoint: beyond.iter().map(at).collect(),

@@ -119,7 +119,7 @@ mod tests {
             index: 1,
         };
         ChangeMessage {
-            is_unnumbered: false,
+            parent_counter: 0,
             position,
             is_state,
             origins: Vec::new(),

@@ -325,6 +325,7 @@ async fn apply(
 ) -> anyhow::Result<()> {
     target.set_source_head(source.head());
     target.set_source_contact(unix_ms(source.last_contact()));
+    target.expect_counters(source.counters());
     // A change of status is written at once.
     let has_new_status =
         target.set_problems(source.coverage().problems()) || target.state().cut_off_ms().is_some();

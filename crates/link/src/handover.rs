@@ -9,7 +9,7 @@ use zooid_model::id::parse_id;
 use zooid_model::link::{END, LOCK};
 use zooid_proto::path::{name, parent};
 use zooid_proto::reserved::CLOSED;
-use zooid_subtree::sequence::{CounterFailure, Counters, next_number, suffix};
+use zooid_subtree::sequence::CounterFailure;
 use zooid_subtree::{MAX_IN_FLIGHT, ReadFields, Walker, read_nodes};
 
 use crate::difference::readable;
@@ -20,10 +20,6 @@ use crate::options::{EphemeralPolicy, TargetOptions};
 use crate::progress::{Progress, REPORT_INTERVAL, Reporter};
 use crate::session::{create_protected, link_path};
 use crate::verify::{CATCH_UP_TIMEOUT, POLL_INTERVAL};
-
-/// A link raises counters every few seconds, so one that was killed can leave a sequential child ahead of its parent's
-/// counter, where a later create would collide with it. A name that is further ahead than this is no sequence number.
-const MAX_MISSED_NUMBERS: u32 = 100_000;
 
 /// The problems in the target that a switchover or promotion could not repair.
 #[derive(Debug, Default)]
@@ -71,47 +67,25 @@ pub(crate) async fn end_link(target: &Client, name: &str) -> anyhow::Result<()> 
     }
 }
 
-/// What can be inferred from the target alone.
-#[derive(Default)]
-pub(crate) struct TargetScan {
-    /// The counters that replicated children have overtaken.
-    pub(crate) counters: Counters,
-    /// The nodes whose only child is a leaf [`OWNER`] that holds a session ID.
-    pub(crate) ephemerals: BTreeSet<String>,
-}
-
-pub(crate) async fn scan_target(
+/// Returns the copies of ephemeral nodes: those whose only child is a leaf [`OWNER`] that holds a session ID.
+pub(crate) async fn find_ephemerals(
     target: &Client,
     options: &TargetOptions,
     progress: Reporter<'_>,
-) -> anyhow::Result<TargetScan> {
-    let (mut scan, mut owners) = (TargetScan::default(), Vec::new());
+) -> anyhow::Result<BTreeSet<String>> {
+    let (mut ephemerals, mut owners) = (BTreeSet::new(), Vec::new());
+    if options.ephemerals == EphemeralPolicy::Leave {
+        return Ok(ephemerals);
+    }
     let mut count = 0;
     for root in options.map.target_roots() {
         let walker = Walker::new(target, &root).without_child_names();
         let mut walker = walker.skip(is_reserved).allow_missing_root();
         // In a depth-first walk, an only child directly follows its parent.
         let mut parent_of_one = None;
-        // The ancestors of the current node, with their counters.
-        let mut parents: Vec<(String, u32)> = Vec::new();
         while let Some(visit) = walker.next().await.context("cannot read the target")? {
             let node = readable(visit)?;
-            while parents
-                .pop_if(|(above, _)| !is_within(&node.path, above))
-                .is_some()
-            {}
-            if let (Some((above, next)), Some(number)) = (parents.last(), suffix(name(&node.path)))
-                && number.saturating_sub(*next) < MAX_MISSED_NUMBERS
-            {
-                scan.counters.require(above, number + 1);
-            }
-            if node.stat.num_children > 0 {
-                parents.push((node.path.clone(), next_number(&node.stat)));
-            }
-            if options.ephemerals == EphemeralPolicy::Keep
-                && name(&node.path) == OWNER
-                && parent(&node.path) == parent_of_one.as_deref()
-            {
+            if name(&node.path) == OWNER && parent(&node.path) == parent_of_one.as_deref() {
                 owners.push(node.path.clone());
             }
             parent_of_one = (node.stat.num_children == 1).then_some(node.path);
@@ -127,12 +101,11 @@ pub(crate) async fn scan_target(
             let owner = readable(visit)?;
             let text = str::from_utf8(owner.data.as_deref().unwrap_or_default());
             if owner.stat.num_children == 0 && text.ok().and_then(parse_id).is_some() {
-                scan.ephemerals
-                    .extend(parent(&owner.path).map(str::to_owned));
+                ephemerals.extend(parent(&owner.path).map(str::to_owned));
             }
         }
     }
-    Ok(scan)
+    Ok(ephemerals)
 }
 
 /// Deletes the copies of ephemeral nodes. No session in the target would ever release them.

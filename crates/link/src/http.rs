@@ -82,7 +82,8 @@ impl ApiClient {
             }
             (None, _) => format!("HTTP status {status}"),
         };
-        let is_transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        let is_transient = status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED
+            || status == StatusCode::TOO_MANY_REQUESTS;
         Err(match problem_cause(&problem) {
             // A block may expire, and says nothing about the ACL of a node.
             Some(ProblemCause::Blocked) => Failure::Unavailable(detail),

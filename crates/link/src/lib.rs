@@ -62,4 +62,3 @@ pub use stream::{SourceEndpoints, Stream, StreamEndReason, StreamOptions, Stream
 pub use subtree_acls::{RuleCopy, RuleWarning, SourceRules, check_rules};
 pub use trust::TrustedIdentities;
 pub use zooid_subtree::protection::{RuleInstaller, Rules};
-pub use zooid_subtree::sequence::suffix as sequence_suffix;

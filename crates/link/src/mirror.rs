@@ -40,7 +40,7 @@ use zooid_subtree::sequence::{CounterFailureCause, Counters};
 
 use crate::change::{Change, NodeLifetime};
 use crate::clock::now_ms;
-use crate::counters::{SourceCounters, find_low};
+use crate::counters::{PendingCounters, SourceCounters, add_pending, find_low, find_pending};
 use crate::map::{PathMap, is_within};
 use crate::node::Node;
 use crate::nodes::SourceNodeClient;
@@ -102,6 +102,9 @@ pub struct Target {
     deleted: HashSet<u64>,
     /// Nodes whose sequence counters could not be raised. Each is reported once.
     stuck_counters: HashSet<u64>,
+    /// The values that those need, and the counters that an earlier instance has left pending.
+    failed_counters: PendingCounters,
+    inherited_counters: PendingCounters,
     /// Reset by the first rollback that needs it.
     allowed_deletes: Arc<AtomicUsize>,
     /// Cleared when the target rejects a TTL node.
@@ -203,6 +206,9 @@ impl Target {
             ..problems
         };
         target.replay_until = state.until;
+        target
+            .inherited_counters
+            .clone_from(&state.pending_counters);
         target.unverified.has_earlier_conflicts = !state.conflicts.is_empty();
         (target.next, target.stored) = (state.clone(), state);
         target.load_kept().await?;
@@ -247,6 +253,8 @@ impl Target {
             persistent: HashSet::new(),
             deleted: HashSet::new(),
             stuck_counters: HashSet::new(),
+            failed_counters: PendingCounters::new(),
+            inherited_counters: PendingCounters::new(),
             allowed_deletes: Arc::default(),
             has_ttl: true,
             conflicts: 0,
@@ -371,6 +379,11 @@ impl Target {
         self.write(writes, last).await
     }
 
+    /// Makes the following writes of the state record the counters that their creates may overtake.
+    pub fn expect_counters(&mut self, counters: &SourceCounters) {
+        counters.add_pending(&self.options.map, &mut self.next.pending_counters);
+    }
+
     /// Raises the target's sequence counters to those of the source. Call it after the changes that
     /// they reflect have been applied. A counter that cannot be raised is logged.
     ///
@@ -378,21 +391,34 @@ impl Target {
     /// Those of [`Target::apply`].
     pub async fn raise_counters(&mut self, counters: SourceCounters) -> anyhow::Result<()> {
         let mut wanted = counters.into_target_paths(&self.options.map);
-        wanted.retain(|(path, _)| !self.stuck_counters.contains(&self.hasher.hash_one(path)));
-        if wanted.is_empty() {
-            return Ok(());
+        while !self.inherited_counters.is_empty() {
+            match find_pending(&self.client, &self.options.map, &self.inherited_counters).await {
+                Err(error) if has_transient_cause(&error) => _ = self.read().await?,
+                found => {
+                    wanted.extend(found?);
+                    self.inherited_counters.clear();
+                }
+            }
         }
-        // Creates in flight raise the counters too.
-        self.flush().await?;
+        let is_stuck = |(path, _): &mut (String, u32)| {
+            self.stuck_counters.contains(&self.hasher.hash_one(path))
+        };
+        for (path, next) in wanted.extract_if(.., is_stuck) {
+            add_pending(&mut self.failed_counters, &path, next);
+        }
         let mut may_exempt = true;
-        loop {
+        while !wanted.is_empty() {
+            // Creates in flight raise the counters too.
+            self.flush().await?;
             match self.try_raise_counters(&wanted, may_exempt).await {
-                Ok(true) => return Ok(()),
+                Ok(true) => break,
                 Ok(false) => may_exempt = false,
                 Err(error) if has_transient_cause(&error) => _ = self.read().await?,
                 Err(error) => return Err(error),
             }
         }
+        self.next.pending_counters.clone_from(&self.failed_counters);
+        Ok(())
     }
 
     /// Returns `false` if a fence was in the way, and the session is now exempt from it.
@@ -419,6 +445,7 @@ impl Target {
                 return Err(error.clone().into());
             } else {
                 tracing::warn!(%failure, "sequence counter is behind the source's; remove the cause, then restart the link");
+                add_pending(&mut self.failed_counters, &failure.path, failure.required);
                 if self.stuck_counters.len() < MAX_CACHED_NODES {
                     let key = self.hasher.hash_one(&failure.path);
                     self.stuck_counters.insert(key);

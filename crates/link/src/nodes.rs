@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use zooid_model::id::HexId;
 use zooid_proto::reserved::ID;
 use zooid_proto::reserved::ROOT;
+use zooid_subtree::sequence::next_number;
 
 use crate::change::{Change, Kind};
 use crate::events::EventParser;
@@ -204,6 +205,30 @@ impl SourceNodeClient {
             ))),
             Err(error) => match error.downcast_ref() {
                 Some(RequestRejected(StatusCode::NOT_FOUND)) => Ok(Some(None)),
+                _ => Err(error),
+            },
+        }
+    }
+
+    /// Returns the number of a node's next sequential child, which is 0 if the node is missing or unreadable. Returns `None`
+    /// if the member fails.
+    ///
+    /// # Errors
+    /// The source rejects the request.
+    pub async fn counter_at(&self, member: usize, path: &str) -> anyhow::Result<Option<u32>> {
+        let url = self.url(member, "nodes", path)?;
+        match self.get_json::<zooid_model::api::nodes::Node>(url).await {
+            Ok(node) => Ok(node.map(|node| {
+                next_number(&zooid_client::Stat {
+                    cversion: node.stat.cversion,
+                    num_children: node.stat.num_children,
+                    ..zooid_client::Stat::default()
+                })
+            })),
+            Err(error) => match error.downcast_ref() {
+                Some(RequestRejected(
+                    StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN,
+                )) => Ok(Some(0)),
                 _ => Err(error),
             },
         }

@@ -3,10 +3,12 @@
 use anyhow::{Context as _, bail};
 use zooid_client::Client;
 use zooid_model::link::SWITCHING;
+use zooid_subtree::sequence::Counters;
 
+use crate::counters::find_pending;
 use crate::fence;
 use crate::handover::{
-    CleanupReport, check_target_fences, delete_ephemerals, end_link, scan_target,
+    CleanupReport, check_target_fences, delete_ephemerals, end_link, find_ephemerals,
 };
 use crate::options::TargetOptions;
 use crate::progress::Progress;
@@ -42,7 +44,7 @@ pub async fn promote(
     let roots = options.map.target_roots();
     if !force && link.state.is_syncing() {
         bail!(
-            "the link has not completed its full sync, so the target is missing nodes: pass --force to promote it anyway"
+            "the link has not completed its full sync, so the target is missing nodes and sequence counters: pass --force to promote it anyway"
         );
     }
     if !force && link.is_running() && link.state.cut_off_ms().is_none() {
@@ -53,13 +55,18 @@ pub async fn promote(
     }
     check_target_fences(target, &roots).await?;
     end_link(target, name).await?;
-    let scan = scan_target(target, &options, progress).await?;
+    let ephemerals = find_ephemerals(target, &options, progress).await?;
+    let pending = status::read(target, name).await?.state.pending_counters;
+    let mut counters = Counters::default();
+    for (path, next) in find_pending(target, &options.map, &pending).await? {
+        counters.require(&path, next);
+    }
     // A reverse link's target is fenced, also against the writes below.
     fence::remove(target, &roots).await?;
-    let counters = scan.counters.raise(target).await;
+    let counters = counters.raise(target).await;
     let cleanup = CleanupReport {
         counters: counters.context("cannot raise the sequence counters")?,
-        ephemerals: delete_ephemerals(target, scan.ephemerals).await,
+        ephemerals: delete_ephemerals(target, ephemerals).await,
     };
     delete_if_present(target, &format!("{}/{SWITCHING}", link_path(name))).await?;
     let link = status::read(target, name).await?;

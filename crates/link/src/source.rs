@@ -9,7 +9,6 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use zooid_model::id::{HexId, parse_id};
 use zooid_model::link::{cursor_text, cursor_zxid};
-use zooid_proto::path::parent;
 use zooid_proto::reserved::{LINKS, POLICY, is_policy};
 
 use crate::change::{Change, DecodedChange, Kind, Metadata, NULL_HASH};
@@ -239,6 +238,10 @@ impl Source {
         self.stream.member()
     }
 
+    pub(crate) fn counters(&self) -> &SourceCounters {
+        &self.batcher.counters
+    }
+
     /// Returns the sequence counters that were received since the last call.
     pub(crate) fn take_counters(&mut self) -> SourceCounters {
         std::mem::take(&mut self.batcher.counters)
@@ -340,6 +343,9 @@ impl Batcher {
             let decoded = DecodedChange::parse(&event.data)?;
             self.coverage.observe(&decoded);
             self.has_new_policy |= is_policy(decoded.path());
+            if let DecodedChange::Hidden(path) = &decoded {
+                self.counters.observe_hidden(path);
+            }
             let DecodedChange::Visible(mut change, metadata) = decoded else {
                 self.cursor = place;
                 continue;
@@ -371,13 +377,7 @@ impl Batcher {
                 if batch.changes.is_empty() {
                     batch.origins = origins.to_vec();
                 }
-                match (change.kind, parent(&change.path)) {
-                    (Kind::Create, Some(parent)) => {
-                        self.counters.record(parent, metadata.parent_next_number);
-                    }
-                    (Kind::Delete, _) => self.counters.forget(&change.path),
-                    _ => {}
-                }
+                self.counters.observe(&change, metadata.parent_next_number);
                 bytes += size;
                 batch.changes.push(change);
             }

@@ -27,7 +27,7 @@ use crate::acls::AclPolicy;
 use crate::counters::{CounterGapPolicy, bounds};
 use crate::fence;
 use crate::handover::{
-    CleanupReport, check_target_fences, delete_ephemerals, end_link, scan_target,
+    CleanupReport, check_target_fences, delete_ephemerals, end_link, find_ephemerals,
 };
 use crate::location::{check_is_followed, check_same_servers};
 use crate::nodes::SourceNodeClient;
@@ -520,14 +520,7 @@ impl Switchover<'_> {
             WritableSide::Neither if link.is_switching => {
                 let verifier =
                     Verifier::scan(self.members, self.target, options.clone(), self.progress);
-                let ephemerals = match options.ephemerals {
-                    EphemeralPolicy::Keep => {
-                        scan_target(self.target, options, self.progress)
-                            .await?
-                            .ephemerals
-                    }
-                    EphemeralPolicy::Leave => BTreeSet::new(),
-                };
+                let ephemerals = find_ephemerals(self.target, options, self.progress).await?;
                 let fenced = FencedState {
                     since: None,
                     ephemerals,

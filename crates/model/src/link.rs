@@ -71,6 +71,9 @@ pub struct State {
     /// Whether the link runs with `--accept-target-access`.
     #[serde(rename = "acceptsTargetAccess", skip_serializing_if = "is_default")]
     pub accepts_target_access: bool,
+    /// The sequence counters that replicated children may have overtaken, by a hash of the target path.
+    #[serde(rename = "pendingCounters", skip_serializing_if = "is_default")]
+    pub pending_counters: BTreeMap<String, u32>,
 }
 
 impl Default for State {
@@ -94,6 +97,7 @@ impl Default for State {
             ephemerals: String::new(),
             acl: Vec::new(),
             accepts_target_access: false,
+            pending_counters: BTreeMap::new(),
         }
     }
 }

@@ -15,9 +15,6 @@ use crate::read::{MAX_IN_FLIGHT, NodeReadResult, ReadFields, read_nodes};
 use crate::write::{BatchWriter, Status, commit, jump_writes};
 pub use crate::write::{MAX_STEPS, STEP_NODE};
 
-/// The length of a sequence suffix.
-const SEQUENCE_DIGITS: usize = 10;
-
 /// Returns the number that the node's next sequential child will get.
 pub fn next_number(stat: &Stat) -> u32 {
     // Clients see `cversion` = 2 * creates - children, which wraps at 2^31.
@@ -25,14 +22,6 @@ pub fn next_number(stat: &Stat) -> u32 {
         .wrapping_add(stat.num_children)
         .cast_unsigned()
         / 2
-}
-
-/// Returns the sequence number at the end of a name. Ten digits without a leading zero are more
-/// likely a Unix time, and are ignored.
-pub fn suffix(name: &str) -> Option<u32> {
-    let digits = name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?;
-    let is_number = digits.starts_with('0') && digits.bytes().all(|byte| byte.is_ascii_digit());
-    if is_number { digits.parse().ok() } else { None }
 }
 
 /// Whether only an administrator can raise a counter from `current` to `required`.
@@ -207,22 +196,6 @@ pub async fn check_distant_raise(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn suffixes_are_ten_digits_with_a_leading_zero() {
-        for (name, expected) in [
-            ("i-0000000012", Some(12)),
-            ("0000000003", Some(3)),
-            ("größe0000000000", Some(0)),
-            ("backup-1766575349", None),
-            ("i-000000001x", None),
-            ("ößößößa", None),
-            ("12", None),
-            ("", None),
-        ] {
-            assert_eq!(suffix(name), expected, "{name}");
-        }
-    }
 
     #[test]
     fn the_highest_bound_wins() {

@@ -1,6 +1,11 @@
 """What a link has promised about conflicts and counters holds after a restart and a promotion."""
 
+import json
+
+import pytest
+
 from harness import wire
+from harness.expect import eventually
 
 from .linked import zooid
 from .pair import Pair
@@ -33,14 +38,33 @@ def test_a_restarted_link_keeps_what_other_clients_have_written(folder):
     pair.end()
 
 
-def test_a_promotion_takes_no_telephone_number_for_a_sequence_number(folder):
+@pytest.mark.parametrize("successor", ["promote", "restart"])
+def test_a_killed_link_leaves_its_counters_and_no_name_passes_for_one(folder, successor):
     pair = Pair(folder)
-    pair.carry("0412345678")
-    pair.link.stop()
-    # The link was killed after it had copied a sequential child, and before it raised the counter.
-    pair.there.create("/copy/job-0000000007")
-    ends = pair.link.ends()
-    promoted = zooid("link", "promote", "--name", "one", "--force", *ends[ends.index("--to"):])
-    assert promoted.returncode == 0, promoted.stderr
-    assert pair.there.create("/copy/job-", flags=wire.SEQUENTIAL) == "/copy/job-0000000008"
+    pair.carry("0000054321")
+
+    def is_pending():
+        return "pendingCounters" in json.loads(pair.there.get("/zooid/links/one"))
+
+    def is_killed_before_its_raise():
+        """Returns False if the link's periodic raise came between the child and the kill."""
+        for _ in range(3):
+            pair.here.create("/app/lock-", flags=wire.SEQUENTIAL | wire.EPHEMERAL)
+        job = pair.here.create("/app/job-", flags=wire.SEQUENTIAL)
+        eventually(lambda: pair.there.exists(job.replace("/app", "/copy")), pair.link.log_tail)
+        pair.link.kill()
+        if is_pending():
+            return True
+        pair.link.start()
+        return False
+
+    assert any(is_killed_before_its_raise() for _ in range(5))
+    if successor == "restart":
+        pair.link.start()
+        eventually(lambda: not is_pending(), pair.link.log_tail)
+    else:
+        ends = pair.link.ends()
+        promoted = zooid("link", "promote", "--name", "one", "--force", *ends[ends.index("--to"):])
+        assert promoted.returncode == 0, promoted.stderr
+    assert pair.there.create("/copy/job-", flags=wire.SEQUENTIAL)[-10:] == pair.here.create("/app/job-", flags=wire.SEQUENTIAL)[-10:]
     pair.end()
