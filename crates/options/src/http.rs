@@ -4,15 +4,17 @@ use std::ffi::OsStr;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
+use zooid_link::SourceEndpoints;
 use zooid_proto::admin::HTTP_USER;
 use zooid_proto::{Secret, defaults};
 
 use crate::args::ConnectionArgs;
+use crate::http_discovery::discover;
 use crate::layers::{self, Environment};
-use crate::password;
 use crate::profile::{Certificate, Password, Profile};
+use crate::{password, security};
 
 /// Everything needed to send requests to an ensemble's HTTP ports.
 #[derive(Clone)]
@@ -222,10 +224,6 @@ impl SourceArgs {
         let mut servers = self.from.clone();
         if let Some(name) = &self.from_context {
             profile = layers::merge_http(profile, Some(name), &Environment::of_source())?;
-            ensure!(
-                profile.http_servers.is_some(),
-                "the context {name} has no HTTP addresses: pass --from as well, or add the context with --http-server"
-            );
             if let Some(chroot) = profile.servers.as_deref().and_then(layers::chroot) {
                 bail!(
                     "the context {name} has the chroot {chroot}, but a link reads absolute paths: use a context without one"
@@ -243,9 +241,7 @@ impl SourceArgs {
     }
 }
 
-/// Returns the configured HTTP addresses, or the default one if no other ensemble is selected.
-///
-/// An HTTP port is never derived from a client address: another ensemble on the same host may own it.
+/// Returns the configured HTTP addresses, or those that the selected members report, or else the default one.
 fn http_servers(profile: &Profile, flag: &str) -> anyhow::Result<Vec<String>> {
     if let Some(list) = &profile.http_servers {
         return Ok(list
@@ -256,17 +252,34 @@ fn http_servers(profile: &Profile, flag: &str) -> anyhow::Result<Vec<String>> {
     let Some(clients) = &profile.servers else {
         return Ok(vec![defaults::HTTP_SERVER.to_owned()]);
     };
-    if !profile.uses_tls()
+    // The members are asked anonymously, so this must not prompt for a user's password.
+    let anonymous = Profile {
+        identity: None,
+        admin_file: None,
+        ..profile.clone()
+    };
+    let security = security::load(&anonymous, &Profile::default(), &[])?;
+    let HttpConnection {
+        servers,
+        tls_ca,
+        cert,
+        ..
+    } = HttpConnection::of(&anonymous, Vec::new(), None)?;
+    let http = SourceEndpoints {
+        servers,
+        user: None,
+        tls_ca,
+        cert,
+    };
+    let is_default = !profile.uses_tls()
         && !zooid_client::internal::is_srv(clients)
-        && zooid_client::servers(clients)? == [defaults::SERVER]
-    {
-        return Ok(vec![defaults::HTTP_SERVER.to_owned()]);
+        && zooid_client::servers(clients)? == [defaults::SERVER];
+    match discover(clients, security.tls.as_ref(), &http) {
+        Err(_) if is_default => Ok(vec![defaults::HTTP_SERVER.to_owned()]),
+        found => found.map_err(|reason| anyhow!(
+            "the HTTP address of the ensemble at {clients} is unknown ({reason:#}): pass {flag} HOST:PORT, or add the context with --http-server"
+        )),
     }
-    bail!(
-        "the HTTP address of the ensemble at {clients} is unknown: pass {flag} HOST:{}, set ZOOID_HTTP_SERVER, or add \
-         the context with --http-server",
-        defaults::HTTP_PORT
-    )
 }
 
 /// Returns the login that carries an administrator's secret.

@@ -7,6 +7,7 @@ mod args;
 mod connection;
 pub mod context;
 mod http;
+mod http_discovery;
 mod java;
 mod layers;
 pub mod link;

@@ -253,7 +253,7 @@ fn an_http_address_is_never_derived_from_a_client_address() {
         "ZOOID_CONTEXT=test ZOOID_SERVER=[::1]:1/a",
     ] {
         let error = home.resolve_http(variables, "").unwrap_err().to_string();
-        assert!(error.contains("ZOOID_HTTP_SERVER"), "{variables}: {error}");
+        assert!(error.contains("--http-server"), "{variables}: {error}");
     }
 }
 

@@ -194,8 +194,7 @@ fn create(
     };
     Ok(print(&format!(
         "Created administrator {name}. Copy {file} to the administrator's host, and run there:\n  \
-         zooid context add {name} --server {servers} --admin-file {file}\n\
-         For zooid log and undo, add --http-server with the members' HTTP addresses.\n{tls}"
+         zooid context add {name} --server {servers} --admin-file {file}\n{tls}"
     ))?)
 }
 

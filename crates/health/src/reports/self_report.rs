@@ -33,6 +33,12 @@ pub struct SelfReport {
     pub settings: BTreeMap<String, String>,
     /// The HTTP port, if it accepts plaintext.
     pub http_port: Option<u16>,
+    /// The HTTP port, if it accepts TLS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub https_port: Option<u16>,
+    /// A random ID of the process. Its `/livez` has the same in the header `zooid-instance`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub instance: String,
     /// Whether the caller's metrics omit the busiest paths and clients because clients must authenticate.
     pub hides_traffic: bool,
     /// Whether the server refused to reload changed TLS files, which a restart would load.

@@ -21,3 +21,6 @@ pub mod session_history;
 pub mod sessions;
 
 pub use common::{AclEntry, Encoding, Problem, ProblemCause, RawJson, Stat, json_len};
+
+/// The header of `/livez` with a random ID of the process.
+pub const INSTANCE_HEADER: &str = "zooid-instance";

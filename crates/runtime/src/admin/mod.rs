@@ -42,6 +42,7 @@ mod ranking_metrics;
 mod responses;
 pub mod scrape;
 pub(crate) mod self_report;
+pub use self_report::instance_id;
 mod sequences;
 pub mod shed;
 pub mod state_dump;

@@ -18,8 +18,10 @@ use crate::Server;
 use crate::admin::context::CommandContext;
 use crate::admin::metrics::MetricsSnapshot;
 use crate::admin::{data_metrics, health_metrics, member, prometheus, responses, sequences, text};
+use crate::security::logins::random;
 use crate::security::visibility::ReadPermissions;
 use crate::state::events;
+use std::sync::LazyLock;
 use zooid_node::has_secret_password;
 
 /// Returns what another member would collect from this one.
@@ -151,12 +153,21 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
             .map(|it| it.membership.lock().removed.clone());
         own.removed = removed.unwrap_or_default();
         own.settings = settings(server, is_administrator);
-        let has_http = config.admin.enabled && config.admin.https != AdminHttps::Only;
-        own.http_port = u16::try_from(config.admin.port)
+        let port = u16::try_from(config.admin.port)
             .ok()
-            .filter(|port| has_http && *port > 0);
+            .filter(|port| config.admin.enabled && *port > 0);
+        own.http_port = port.filter(|_| config.admin.https != AdminHttps::Only);
+        own.https_port = port.filter(|_| config.admin.https != AdminHttps::None);
+        own.instance = instance_id().to_owned();
     }
     own
+}
+
+/// Returns a random ID of this process, by which a client sees that two ports belong to one server.
+pub fn instance_id() -> &'static str {
+    static ID: LazyLock<String> =
+        LazyLock::new(|| format!("{:032x}", u128::from_be_bytes(random())));
+    &ID
 }
 
 /// Whether this member is empty, and has created no database. A new one begins with an empty snapshot.

@@ -12,7 +12,7 @@ use zooid_backup::{Archive, BackupError, Catalog, EncryptionKeys, Retention};
 use zooid_ops::addresses::locate::{first_serving, has_live_token, local_member};
 use zooid_ops::backup::{self, Server, Source};
 use zooid_ops::{ListingWithKeys, gaps_between, verify_in_slices};
-use zooid_options::SessionArgs;
+use zooid_options::{Connection, SessionArgs};
 use zooid_store::DataDirs;
 
 use crate::shared::executor;
@@ -104,7 +104,7 @@ struct CreateArgs {
     /// Transaction log directory (dataLogDir), if it differs.
     #[arg(long, value_name = "DIR", requires = "data_dir")]
     log_dir: Option<PathBuf>,
-    /// HTTP port of the server (admin.serverPort) [default: 8080, or what the first of several servers reports].
+    /// HTTP port of the server (admin.serverPort) [default: what the server reports, or 8080].
     #[arg(long, value_name = "PORT")]
     admin_port: Option<u16>,
     /// Delete what is not needed to restore any point in the last DAYS days.
@@ -234,6 +234,17 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         ))??;
         admin_port = admin_port.or(member.own.and_then(|own| own.http_port));
         connection.servers = member.sample.address;
+    } else if let (
+        None,
+        None,
+        Some(Connection {
+            servers, security, ..
+        }),
+    ) = (data_dir, admin_port, &connection)
+    {
+        // A download needs no client port, so its failure is no error here.
+        let member = executor::block_on(first_serving(servers, security.tls.as_ref()))?;
+        admin_port = member.ok().and_then(|it| it.own?.http_port);
     }
     let server = connection.as_ref().map(|connection| Server {
         address: &connection.servers,

@@ -34,7 +34,7 @@ pub(super) struct LocationArgs {
     #[arg(long, value_name = "FILE", requires = "backup")]
     key_file: Option<PathBuf>,
     /// Read from these HTTP ports instead of files. Use https://HOST:PORT for TLS [env: ZOOID_HTTP_SERVER] [default:
-    /// those of the context].
+    /// those of the context, or those that the members report].
     #[arg(long, value_name = "HOST:PORT,...", conflicts_with_all = ["config", "data_dir", "log_dir", "backup"])]
     http_server: Option<String>,
     #[command(flatten)]

@@ -161,7 +161,11 @@ async fn metrics(
 }
 
 async fn liveness(State(admin): State<Arc<AdminState>>) -> Response {
-    probed(probes::liveness(&admin.server))
+    let instance = [(
+        zooid_model::api::INSTANCE_HEADER,
+        zooid_runtime::admin::instance_id(),
+    )];
+    (instance, probed(probes::liveness(&admin.server))).into_response()
 }
 
 async fn is_ready(State(admin): State<Arc<AdminState>>) -> Response {
