@@ -23,6 +23,8 @@ pub struct Promotion {
     pub link: LinkStatus,
     /// The problems that need manual repair.
     pub cleanup: CleanupReport,
+    /// Whether an earlier promotion or switchover had left nothing to do.
+    pub is_repeated: bool,
 }
 
 /// Ends the link `name` for good, raises the target's sequence counters, deletes the copies of
@@ -53,9 +55,10 @@ pub async fn promote(
              use `zooid link switch`, wait until `zooid link status` no longer shows it as running, or pass --force"
         );
     }
-    check_target_fences(target, &roots).await?;
+    let is_fenced = check_target_fences(target, &roots).await?;
     end_link(target, name).await?;
     let ephemerals = find_ephemerals(target, &options, progress).await?;
+    let is_repeated = link.has_ended && !link.is_switching && !is_fenced && ephemerals.is_empty();
     let pending = status::read(target, name).await?.state.pending_counters;
     let mut counters = Counters::default();
     for (path, next) in find_pending(target, &options.map, &pending).await? {
@@ -70,5 +73,9 @@ pub async fn promote(
     };
     delete_if_present(target, &format!("{}/{SWITCHING}", link_path(name))).await?;
     let link = status::read(target, name).await?;
-    Ok(Promotion { link, cleanup })
+    Ok(Promotion {
+        link,
+        cleanup,
+        is_repeated,
+    })
 }

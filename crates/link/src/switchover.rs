@@ -119,6 +119,8 @@ pub struct Plan {
 pub struct SwitchoverResult {
     /// The time for which neither side accepted writes, unless an earlier run fenced the source.
     pub outage: Option<Duration>,
+    /// Whether an earlier run had completed the switchover.
+    pub is_repeated: bool,
     /// The problems that need manual repair.
     pub cleanup: CleanupReport,
     /// As in [`Plan::reverse`].
@@ -497,6 +499,7 @@ impl Switchover<'_> {
         delete_if_present(self.target, &self.marker(SWITCHING)).await?;
         Ok(SwitchoverResult {
             outage: fenced.since.map(|since| since.elapsed()),
+            is_repeated: false,
             cleanup: CleanupReport {
                 counters,
                 ephemerals,
@@ -514,6 +517,7 @@ impl Switchover<'_> {
         match self.writable_side(options).await? {
             WritableSide::Target => Ok(SwitchoverResult {
                 outage: None,
+                is_repeated: true,
                 cleanup: CleanupReport::default(),
                 reverse: reverse_link(options),
             }),

@@ -265,6 +265,13 @@ impl Reload {
         Ok(())
     }
 
+    /// Whether a setting or a user changes on any member.
+    pub fn has_changes(&self) -> bool {
+        self.plans
+            .iter()
+            .any(|(_, plan)| !(plan.changes.is_empty() && plan.keeps_users))
+    }
+
     /// Whether the edits have a part for the policy.
     pub fn changes_policy(&self) -> bool {
         let is_shared =

@@ -27,8 +27,8 @@ pub mod users;
 pub use mechanism::PasswordMechanism;
 pub use passwords::PasswordAcceptor;
 pub use rotation::{
-    Salt, has_old_password, hash_with_salt, lines_of, old_password_ids, salt_of, with_old_password,
-    without_old_password,
+    Salt, has_old_password, hash_with_salt, is_current_password, lines_of, old_password_ids,
+    salt_of, with_old_password, without_old_password,
 };
 pub use service::Service;
 pub use users::Users;

@@ -79,6 +79,20 @@ pub fn without_old_password(own: &str) -> String {
     kept.flat_map(|line| [line, "\n"]).collect()
 }
 
+/// Whether the lines `other` are those of the user's current password, for the same mechanisms. Keys without a DIGEST-MD5
+/// hash are equal only with the salt of [`salt_of`].
+pub fn is_current_password(name: &str, own: &str, other: &str) -> bool {
+    let [Ok(own), Ok(other)] =
+        [own, other].map(|lines| parse(lines).map(|users| users.current(name)))
+    else {
+        return false;
+    };
+    match own.digest {
+        Some(_) => own.digest == other.digest && own.scram.is_some() == other.scram.is_some(),
+        None => own.scram.is_some() && own == other,
+    }
+}
+
 /// Returns the values of `Acceptor::password_id` after a login with the user's old password.
 pub fn old_password_ids(name: &str, own: &str) -> Vec<u64> {
     let old = parse(own).ok().and_then(|users| users.old(name).cloned());

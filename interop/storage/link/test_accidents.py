@@ -154,14 +154,14 @@ def test_standby_is_promoted(folder):
     pair.here.create("/app/lock", flags=wire.EPHEMERAL)
     for name in ("doc", "doc/owner", "q"):
         pair.carry(name)
-    # As a link leaves it that did not raise counters.
     pair.there.create("/copy/q/n-0000000005")
     refused = promote(pair)
     require(refused.returncode == 1 and "--force" in refused.stderr, f"a link that reaches its source is not promoted: {refused}")
-    for _ in range(2):
-        same(promote(pair, "--force").returncode, 0, "the exit code")
+    for is_first in (True, False):
+        promoted = promote(pair, "--force", "--json")
+        same((promoted.returncode, json.loads(promoted.stdout)["changed"]), (0, is_first), "the result")
     same(exits(pair.link), 0, "the link's exit code")
-    same((sorted(pair.there.children("/copy")), next_number(pair.there, "/copy/q")), (["doc", "q"], 6), "the target")
+    same((sorted(pair.there.children("/copy")), next_number(pair.there, "/copy/q")), (["doc", "q"], 1), "the target")
     pair.link.start()
     same(exits(pair.link), 1, "the exit code of a link that was ended")
     pair.end()

@@ -5,8 +5,10 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use serde_json::json;
 use zooid_options::context::{Context, ContextFile};
 
+use crate::terminal::outcome::OutputFormat;
 use crate::terminal::output::{print, print_error, print_json};
 
 const INVALID_CURRENT: &str = "invalid current context: select another with `zooid context use`";
@@ -32,6 +34,8 @@ enum ContextCommand {
         /// Replace an existing context with the same name.
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        format: OutputFormat,
     },
     /// Set the current context.
     Use {
@@ -41,10 +45,15 @@ enum ContextCommand {
         /// Clear the current context, so that commands connect to localhost:2181.
         #[arg(long, conflicts_with = "name")]
         none: bool,
+        #[command(flatten)]
+        format: OutputFormat,
     },
     /// Print the name of the current context. The exit code is 1 if there is none.
     #[command(alias = "show")]
-    Current,
+    Current {
+        #[command(flatten)]
+        format: OutputFormat,
+    },
     /// List the contexts. An asterisk marks the current one.
     #[command(visible_alias = "ls")]
     List {
@@ -57,6 +66,8 @@ enum ContextCommand {
     Remove {
         /// Name of the context.
         name: String,
+        #[command(flatten)]
+        format: OutputFormat,
     },
 }
 
@@ -70,17 +81,26 @@ struct ContextListEntry<'a> {
 pub(crate) fn run(args: ContextArgs) -> anyhow::Result<ExitCode> {
     let path = zooid_options::context_file_path()?;
     match args.action {
-        ContextCommand::Add { context, force } => {
+        ContextCommand::Add {
+            context,
+            force,
+            format,
+        } => {
             let (name, recipients) = (context.name.clone(), context.plaintext_recipients());
-            ContextFile::update(&path, |file| {
+            let changed = ContextFile::update(&path, |file| {
                 let mut replaced = file.clone();
                 replaced.add(*context.clone(), true)?;
                 let is_repeated = replaced == *file;
                 file.add(*context, force || is_repeated)
+                    .map(|()| !is_repeated)
             })?;
-            print(&format!(
-                "Added context {name}. To make it the current one: zooid context use {name}\n"
-            ))?;
+            format.print(
+                changed,
+                json!({"name": name}),
+                &format!(
+                    "Added context {name}. To make it the current one: zooid context use {name}\n"
+                ),
+            )?;
             if !recipients.is_empty() {
                 print_error(&format!(
                     "zooid: warning: without TLS, any program that listens at {} receives this context's secret: \
@@ -89,28 +109,41 @@ pub(crate) fn run(args: ContextArgs) -> anyhow::Result<ExitCode> {
                 ));
             }
         }
-        ContextCommand::Use { name, .. } => {
-            ContextFile::update(&path, |file| file.select(name.as_deref()))?;
-            print(&format!(
-                "Current context: {}\n",
-                name.as_deref().unwrap_or("none")
-            ))?;
+        ContextCommand::Use { name, format, .. } => {
+            let changed = ContextFile::update(&path, |file| {
+                let changed = file.current() != name.as_deref();
+                file.select(name.as_deref()).map(|()| changed)
+            })?;
+            format.print(
+                changed,
+                json!({"name": name}),
+                &format!("Current context: {}\n", name.as_deref().unwrap_or("none")),
+            )?;
             warn_if_overridden();
         }
-        ContextCommand::Current => {
+        ContextCommand::Current { format } => {
             let file = ContextFile::load_or_default(&path)?;
             warn_if_overridden();
             let name = file
                 .current()
                 .context("no current context: select one with `zooid context use NAME`")?;
-            file.get(name).context(INVALID_CURRENT)?;
-            print(&format!("{name}\n"))?;
+            let context = file.get(name).context(INVALID_CURRENT)?;
+            match format.json {
+                true => print_json(context)?,
+                false => print(&format!("{name}\n"))?,
+            }
         }
-        ContextCommand::Remove { name } => {
-            let was_current = ContextFile::load_or_default(&path)?.current() == Some(&name);
-            ContextFile::update(&path, |file| file.remove(&name))?;
-            print(&format!("Removed context {name}\n"))?;
-            if was_current {
+        ContextCommand::Remove { name, format } => {
+            let file = ContextFile::load_or_default(&path)?;
+            let exists = file.get(&name).is_ok();
+            let text = if exists {
+                ContextFile::update(&path, |file| file.remove(&name))?;
+                format!("Removed context {name}\n")
+            } else {
+                format!("Nothing to do: there is no context {name}.\n")
+            };
+            format.print(exists, json!({"name": name}), &text)?;
+            if exists && file.current() == Some(&name) {
                 print_error(
                     "zooid: warning: it was the current context; commands now connect to localhost:2181",
                 );

@@ -4,10 +4,12 @@ use std::num::NonZeroU16;
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::json;
 use zooid_ops::clients::rebalance::{self, Balance};
 
 use crate::shared::admin_args::AdminArgs;
-use crate::terminal::output::{print, print_error, print_json};
+use crate::terminal::outcome::OutputFormat;
+use crate::terminal::output::print_error;
 
 /// Spread client connections evenly over the members, as after a rolling restart.
 ///
@@ -22,9 +24,8 @@ pub(crate) struct RebalanceArgs {
     /// Show how many clients would have to move, and disconnect none.
     #[arg(long)]
     dry_run: bool,
-    /// Print one JSON object instead of text.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    format: OutputFormat,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -44,10 +45,11 @@ pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
              strings list every member."
         ),
     };
-    match args.json {
-        true => print_json(&balance)?,
-        false => print(&format!("{}\n{summary}\n", connections(&balance)))?,
-    }
+    args.format.print(
+        count > 0 && !args.dry_run,
+        json!(balance),
+        &format!("{}\n{summary}\n", connections(&balance)),
+    )?;
     Ok(ExitCode::from(u8::from(!balance.balanced && !args.dry_run)))
 }
 

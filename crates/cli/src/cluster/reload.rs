@@ -5,7 +5,7 @@ use clap::Args;
 use zooid_config::check_reloadable;
 use zooid_ops::reload::Edits;
 
-use crate::shared::reload_args::{Mode, ReloadOptions};
+use crate::shared::reload_args::{Mode, ReloadOptions, Verdict};
 
 /// Apply configuration changes on all members without a restart.
 ///
@@ -50,5 +50,6 @@ pub(crate) fn run(args: ReloadArgs) -> anyhow::Result<()> {
         (_, true) => (Mode::ResetPolicy, "Replaced the policy"),
         _ => (Mode::Apply, "Reloaded the configuration"),
     };
-    args.options.run(edits, mode, |_| Ok(done.to_owned()))
+    args.options
+        .run(edits, mode, |_| Ok(Verdict::Apply(done.to_owned())))
 }

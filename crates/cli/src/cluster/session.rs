@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use serde_json::json;
 use zooid_health::MAX_SESSIONS;
 use zooid_ops::administrator::Administrator;
 use zooid_ops::clients::session_history;
@@ -11,6 +12,7 @@ use zooid_ops::clients::sessions::{self, Selector};
 
 use crate::shared::admin_args::{AdminArgs, warn_of_members};
 use crate::shared::ensemble::sessions::{ended_text, history_text, list_text};
+use crate::terminal::outcome::OutputFormat;
 use crate::terminal::output::{print, print_json};
 
 /// List, explain and close client sessions on all members. This requires an administrator.
@@ -65,6 +67,8 @@ enum SessionCommand {
     Close {
         /// A session ID, ip:ADDRESS, digest:USER, sasl:USER, x509:SUBJECT or admin:NAME.
         sessions: Selector,
+        #[command(flatten)]
+        format: OutputFormat,
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -150,27 +154,41 @@ pub(crate) fn run(args: SessionArgs) -> anyhow::Result<ExitCode> {
                 "the sessions are unknown, because the ensemble has no quorum: see `zooid status`"
             );
         }
-        SessionCommand::Close { sessions, admin } => {
-            admin.run(async |admin| close(admin, &sessions).await)?
-        }
+        SessionCommand::Close {
+            sessions,
+            format,
+            admin,
+        } => admin.run(async |admin| close(admin, &sessions, format).await)?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn close(admin: &Administrator, selector: &Selector) -> anyhow::Result<()> {
+async fn close(
+    admin: &Administrator,
+    selector: &Selector,
+    format: OutputFormat,
+) -> anyhow::Result<()> {
     let sessions::SessionList {
         sessions: selected,
         failures,
-        ..
+        has_quorum,
     } = sessions::list(admin, Some(selector)).await?;
     warn_of_members(&failures);
     ensure!(
-        !selected.is_empty(),
-        "no session matches: see zooid session list"
+        !selected.is_empty() || has_quorum && failures.is_empty(),
+        "no session matches, but some members did not report theirs: see `zooid status`"
     );
     for session in &selected {
         sessions::close(admin, session).await?;
-        print(&format!("Closed session {}.\n", session.details.session))?;
+        if !format.json {
+            print(&format!("Closed session {}.\n", session.details.session))?;
+        }
     }
-    Ok(())
+    let closed = Vec::from_iter(selected.iter().map(|it| it.details.session));
+    let text = if closed.is_empty() {
+        "Nothing to do: no session matches.\n"
+    } else {
+        ""
+    };
+    Ok(format.print(!closed.is_empty(), json!({"closed": closed}), text)?)
 }

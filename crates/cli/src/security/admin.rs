@@ -11,11 +11,13 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use serde::Serialize;
+use serde_json::json;
 use zooid_ops::access::accounts::{self, ListedCredential};
 use zooid_ops::access::credentials;
 use zooid_ops::shell;
 
 use crate::shared::admin_args::{AdminArgs, warn_of_members};
+use crate::terminal::outcome::OutputFormat;
 use crate::terminal::output::{print, print_json};
 use crate::terminal::text::{self, ColumnAlignment, table};
 
@@ -47,6 +49,8 @@ enum AdminCommand {
         #[arg(long = "for", value_name = "DURATION", value_parser = lifetime)]
         duration: Option<Duration>,
         #[command(flatten)]
+        format: OutputFormat,
+        #[command(flatten)]
         admin: AdminArgs,
     },
     /// List the administrators.
@@ -61,16 +65,16 @@ enum AdminCommand {
     },
     /// Revoke an administrator, also in its open sessions.
     #[command(after_help = "Example:\n  zooid admin remove alice -c zoo.cfg")]
+    #[command(visible_alias = "rm")]
     Remove(RemoveArgs),
-    /// Like remove, but exits with 1 if there is no such administrator.
-    #[command(hide = true)]
-    Rm(RemoveArgs),
 }
 
 #[derive(Args)]
 struct RemoveArgs {
     /// Name of the administrator.
     name: String,
+    #[command(flatten)]
+    format: OutputFormat,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -108,10 +112,11 @@ pub(crate) fn run(args: AdminCommandArgs) -> anyhow::Result<ExitCode> {
             name,
             output,
             duration,
+            format,
             admin,
         } => {
             let file = output.unwrap_or_else(|| format!("{name}.token").into());
-            create(&admin, &name, &file, duration)?;
+            create(&admin, &name, &file, duration, format)?;
         }
         AdminCommand::List { json, admin } => {
             let (all, failures) = admin.run(accounts::list)?;
@@ -122,29 +127,33 @@ pub(crate) fn run(args: AdminCommandArgs) -> anyhow::Result<ExitCode> {
                 false => print(&list_text(all))?,
             }
         }
-        AdminCommand::Remove(args) => remove(&args, false)?,
-        AdminCommand::Rm(args) => remove(&args, true)?,
+        AdminCommand::Remove(args) => remove(&args)?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn remove(RemoveArgs { name, admin }: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {
+fn remove(
+    RemoveArgs {
+        name,
+        format,
+        admin,
+    }: &RemoveArgs,
+) -> anyhow::Result<()> {
     admin.run(async |admin| {
-        if !must_exist
-            && accounts::list(admin)
-                .await?
-                .0
-                .iter()
-                .all(|one| one.name != *name)
-        {
+        let exists = accounts::list(admin)
+            .await?
+            .0
+            .iter()
+            .any(|one| one.name == *name);
+        let text = if exists {
+            warn_of_members(&accounts::revoke(admin, name).await?);
+            format!("Revoked administrator {name}.\n")
+        } else {
             // Without a quorum, the list may be outdated.
             admin.session().await?;
-            return Ok(print(&format!(
-                "Nothing to do: there is no administrator {name}.\n"
-            ))?);
-        }
-        warn_of_members(&accounts::revoke(admin, name).await?);
-        Ok(print(&format!("Revoked administrator {name}.\n"))?)
+            format!("Nothing to do: there is no administrator {name}.\n")
+        };
+        Ok(format.print(exists, json!({"name": name}), &text)?)
     })
 }
 
@@ -153,8 +162,23 @@ fn create(
     name: &str,
     path: &Path,
     duration: Option<Duration>,
+    format: OutputFormat,
 ) -> anyhow::Result<()> {
     accounts::check_name(name)?;
+    let details =
+        |servers: &str| json!({"name": name, "file": path.to_string_lossy(), "server": servers});
+    if let Some(secret) = fs::read_to_string(path)
+        .ok()
+        .and_then(|text| text.trim().parse().ok())
+        && admin.run(async |admin| accounts::has_secret(admin, name, &secret).await)?
+    {
+        let (servers, _) = admin.run(accounts::connect_string)?;
+        let text = format!(
+            "Nothing to do: {} has the secret of the administrator {name}.\n",
+            path.display()
+        );
+        return Ok(format.print(false, details(&servers), &text)?);
+    }
     let secret = credentials::generate()?;
     let line = secret.reveal() + "\n";
     let store = || {
@@ -164,8 +188,12 @@ fn create(
         })
     };
     if path == Path::new("-") {
-        store()?;
-        return Ok(print(&line)?);
+        let (servers, _) = store()?;
+        return Ok(format.print(
+            true,
+            json!({"name": name, "secret": secret.reveal(), "server": servers}),
+            &line,
+        )?);
     }
     // The file comes first, so that no credential is stored whose secret is lost.
     let context = || {
@@ -186,13 +214,14 @@ fn create(
     let (servers, uses_tls) = written
         .and_then(|()| store())
         .inspect_err(|_| _ = fs::remove_file(path))?;
+    let details = details(&servers);
     let (file, servers) = (shell::quote(path.display()), shell::quote(&servers));
     let tls = if uses_tls {
         "Add --tls-ca FILE, and --cert FILE if clients need a certificate.\n"
     } else {
         ""
     };
-    Ok(print(&format!(
+    Ok(format.print(true, details, &format!(
         "Created administrator {name}. Copy {file} to the administrator's host, and run there:\n  \
          zooid context add {name} --server {servers} --admin-file {file}\n{tls}"
     ))?)

@@ -8,12 +8,14 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use serde::Serialize;
+use serde_json::json;
 use zooid_model::units::seconds;
 use zooid_node::limit_rules::{Action, Rule, Subject};
 use zooid_ops::access::limits;
 use zooid_ops::{LimitPreview, canonical_subject, is_mistyped_network};
 
 use crate::shared::admin_args::{AdminArgs, warn_of_members};
+use crate::terminal::outcome::OutputFormat;
 use crate::terminal::output::{print, print_error, print_json};
 use crate::terminal::prompt;
 use crate::terminal::text::{self, ColumnAlignment, counted, table};
@@ -52,10 +54,8 @@ enum LimitCommand {
     },
     /// Remove the rule for a subject.
     #[command(after_help = "Example:\n  zooid limit remove ip:10.0.0.7 -c zoo.cfg")]
+    #[command(visible_alias = "rm")]
     Remove(RemoveArgs),
-    /// Like remove, but exits with 1 if there is no such rule.
-    #[command(hide = true)]
-    Rm(RemoveArgs),
 }
 
 #[derive(Args)]
@@ -79,6 +79,8 @@ struct SetArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    format: OutputFormat,
+    #[command(flatten)]
     target: AdminArgs,
 }
 
@@ -86,6 +88,8 @@ struct SetArgs {
 struct RemoveArgs {
     /// The subject, as zooid limit list shows it.
     subject: Subject,
+    #[command(flatten)]
+    format: OutputFormat,
     #[command(flatten)]
     target: AdminArgs,
 }
@@ -141,8 +145,7 @@ pub(crate) fn run(args: LimitArgs) -> anyhow::Result<ExitCode> {
                 false => print(&list_text(rules))?,
             }
         }
-        LimitCommand::Remove(args) => remove(&args, false)?,
-        LimitCommand::Rm(args) => remove(&args, true)?,
+        LimitCommand::Remove(args) => remove(&args)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -160,14 +163,17 @@ fn set(args: &SetArgs) -> anyhow::Result<()> {
     let subject = &args.subject.parsed;
     Rule::encode(subject, action, None).map_err(anyhow::Error::msg)?;
     args.target.run(async |admin| {
-        let subject = match action {
-            Action::Enforce => subject.clone(),
+        let (subject, sessions) = match action {
+            Action::Enforce => (subject.clone(), json!([])),
             _ => review(LimitPreview::new(admin, subject, action).await?, args)?,
         };
+        let details = json!({"subject": subject.to_string(), "rule": action.to_string(), "sessions": sessions});
         if args.dry_run {
-            return Ok(print("Dry run: nothing was changed.\n")?);
+            return Ok(args.format.print(false, details, "Dry run: nothing was changed.\n")?);
         }
-        limits::set(admin.session().await?, &subject, action, args.duration).await?;
+        if !limits::set(admin.session().await?, &subject, action, args.duration).await? {
+            return Ok(args.format.print(false, details, &format!("Nothing to do: {subject} has this rule.\n"))?);
+        }
         let done = match action {
             Action::Rate(rate) => {
                 format!("Throttled {subject} to a cost of {rate} per second on each member.")
@@ -178,12 +184,12 @@ fn set(args: &SetArgs) -> anyhow::Result<()> {
         let expiry = args
             .duration
             .map(|it| format!(" The rule ends in {} s.", it.as_secs_f64()));
-        Ok(print(&format!("{done}{}\n", expiry.unwrap_or_default()))?)
+        Ok(args.format.print(true, details, &format!("{done}{}\n", expiry.unwrap_or_default()))?)
     })
 }
 
-/// Prints whom a rule matches, and returns its subject unless the operator has made a mistake.
-fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
+/// Prints whom a rule matches, and returns its subject and those sessions, unless the operator has made a mistake.
+fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<(Subject, serde_json::Value)> {
     let LimitPreview {
         subject,
         sessions,
@@ -195,7 +201,7 @@ fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
         print_error(&format!(
             "zooid: warning: {subject} matches no session in `zooid session list`"
         ));
-    } else {
+    } else if !args.format.json {
         print(&format!(
             "{subject} matches {}.\n",
             counted(sessions.len(), "connected session")
@@ -207,7 +213,7 @@ fn review(preview: LimitPreview, args: &SetArgs) -> anyhow::Result<Subject> {
     if let Some(why) = objection.filter(|_| !args.force) {
         confirm_block(&subject, why, args)?;
     }
-    Ok(subject)
+    Ok((subject, json!(sessions)))
 }
 
 /// A script only gets a warning, because documented scripts block any network.
@@ -223,7 +229,7 @@ fn confirm_block(subject: &Subject, why: &str, args: &SetArgs) -> anyhow::Result
     Ok(())
 }
 
-fn remove(args: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {
+fn remove(args: &RemoveArgs) -> anyhow::Result<()> {
     args.target.run(async |admin| {
         let session = admin.session().await?;
         let mut subject = args.subject.clone();
@@ -233,11 +239,13 @@ fn remove(args: &RemoveArgs, must_exist: bool) -> anyhow::Result<()> {
             subject = canonical_subject(&subject, rules.iter().map(|it| it.subject.to_string()));
             existed = limits::remove(session, &subject).await?;
         }
-        if existed {
-            return Ok(print(&format!("Removed the rule for {subject}.\n"))?);
-        }
-        ensure!(!must_exist, "{subject} has no rule: see zooid limit list");
-        Ok(print(&format!("Nothing to do: {subject} has no rule.\n"))?)
+        let text = match existed {
+            true => format!("Removed the rule for {subject}.\n"),
+            false => format!("Nothing to do: {subject} has no rule.\n"),
+        };
+        Ok(args
+            .format
+            .print(existed, json!({"subject": subject.to_string()}), &text)?)
     })
 }
 

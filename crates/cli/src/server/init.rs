@@ -5,11 +5,13 @@ use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use serde_json::json;
 use zooid_ops::init::NewEnsemble;
 use zooid_ops::shell::quote;
 use zooid_options::context::{Context, ContextFile};
 
-use crate::terminal::output::{print, print_error};
+use crate::terminal::outcome::OutputFormat;
+use crate::terminal::output::print_error;
 
 /// The directories of the Debian package.
 const CONFIG_DIR: &str = "/etc/zooid";
@@ -49,6 +51,8 @@ pub(crate) struct InitArgs {
     /// Data directory on each host.
     #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
     data_dir: PathBuf,
+    #[command(flatten)]
+    format: OutputFormat,
 }
 
 pub(crate) fn run(args: &InitArgs) -> Result<ExitCode> {
@@ -75,7 +79,10 @@ pub(crate) fn run(args: &InitArgs) -> Result<ExitCode> {
             contexts.add(context, false)
         })
     })?;
-    print(&describe(args, &ensemble, dir))?;
+    let details =
+        json!({"context": name, "dir": dir.to_string_lossy(), "server": ensemble.servers()});
+    args.format
+        .print(true, details, &describe(args, &ensemble, dir))?;
     match args.hosts.len() {
         1 if args.hosts[0].contains(',') => print_error(
             "zooid: warning: this is one member with several names, and it tolerates no failure; separate hosts with spaces",

@@ -18,6 +18,12 @@ pub(crate) enum Mode {
     ResetPolicy,
 }
 
+/// What a command makes of a plan, with the start of its last line.
+pub(crate) enum Verdict {
+    Apply(String),
+    NothingToDo(String),
+}
+
 #[derive(Args)]
 pub(crate) struct ReloadOptions {
     /// Proceed even if connected clients are locked out, or a default lifts an access rule.
@@ -38,12 +44,12 @@ pub(crate) struct ReloadOptions {
 }
 
 impl ReloadOptions {
-    /// Plans, prints and applies a reload. `outcome` starts the last line, or refuses the plan.
+    /// Plans, prints and applies a reload. `judge` can refuse the plan.
     pub(crate) fn run(
         &self,
         edits: Edits,
         mode: Mode,
-        outcome: impl FnOnce(&Reload) -> anyhow::Result<String>,
+        judge: impl FnOnce(&Reload) -> anyhow::Result<Verdict>,
     ) -> anyhow::Result<()> {
         let scope = match (self.local, self.partial) {
             (true, _) => Scope::Local,
@@ -53,10 +59,14 @@ impl ReloadOptions {
         self.admin.run(async |admin| {
             let shows_settings = edits.settings.is_empty() && edits.user.is_none();
             let reload = Reload::plan(admin, edits, scope).await?;
-            let outcome = outcome(&reload)?;
+            let (outcome, is_needed) = match judge(&reload)? {
+                Verdict::Apply(text) => (text, mode != Mode::DryRun),
+                Verdict::NothingToDo(text) => (format!("Nothing to do: {text}"), false),
+            };
             let sections = sections(&reload, shows_settings);
             let print_result = |applied: bool| {
-                let mut object = json!({"applied": applied, "members": reload.plans.len()});
+                let changed = applied && (reload.has_changes() || mode == Mode::ResetPolicy);
+                let mut object = json!({"applied": applied, "changed": changed, "members": reload.plans.len()});
                 sections.iter().for_each(|(key, _, lines)| object[key] = json!(lines));
                 print_json(&object)
             };
@@ -76,14 +86,14 @@ impl ReloadOptions {
                 "nothing was changed: {} would be locked out. Give each a valid login, or add --force",
                 counted(reload.locked_out(), "client")
             );
-            if mode != Mode::DryRun && !reload.commit(admin, mode == Mode::ResetPolicy).await? && reload.changes_policy() {
+            if is_needed && !reload.commit(admin, mode == Mode::ResetPolicy).await? && reload.changes_policy() {
                 print_error(
                     "There is no quorum, or a member runs Apache ZooKeeper, so only these members' files have the change. Repeat it \
                      on any skipped member, and again once all members run Zooid, so that new hosts get it too.",
                 );
             }
             if self.json {
-                return Ok(print_result(mode != Mode::DryRun)?);
+                return Ok(print_result(is_needed)?);
             }
             Ok(print(&format!("{outcome} on {}.\n", counted(reload.plans.len(), "member")))?)
         })
@@ -120,7 +130,7 @@ pub(crate) fn print_update(
 pub(crate) fn update_json(outcome: Option<UpdateOutcome>) -> serde_json::Value {
     let is_applied = outcome.is_some();
     let (members, skipped) = outcome.map_or((0, Vec::new()), |it| (it.members, it.skipped));
-    json!({"applied": is_applied, "members": members, "skipped": skipped})
+    json!({"applied": is_applied, "changed": is_applied, "members": members, "skipped": skipped})
 }
 
 /// The JSON key, the title and the lines of a part of the report.

@@ -5,13 +5,14 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Args;
+use serde_json::json;
 use zooid_config::examine;
 use zooid_ops::storage::reset::Reset;
 use zooid_store::kept;
 
 use crate::shared::repair_output;
 use crate::shared::server_config::ServeArgs;
-use crate::terminal::output;
+use crate::terminal::outcome::OutputFormat;
 
 /// Move a stopped member's data aside, so that it synchronises from the ensemble at its next start.
 ///
@@ -38,6 +39,8 @@ pub(crate) struct ResetArgs {
     /// Let the next start of the server perform the reset. The server may be running.
     #[arg(long)]
     on_restart: bool,
+    #[command(flatten)]
+    format: OutputFormat,
 }
 
 pub(crate) fn run(args: ResetArgs) -> anyhow::Result<ExitCode> {
@@ -54,23 +57,31 @@ pub(crate) fn run(args: ResetArgs) -> anyhow::Result<ExitCode> {
     if !args.on_restart {
         reset.require_stopped()?;
     }
+    let (mut changed, mut preserved) = (false, None);
     let report = if args.dry_run {
         format!("{files} snapshots and logs of {dir} would be moved aside. Nothing was changed.")
     } else if args.on_restart {
-        reset.request()?;
         let request = reset.request_file();
+        changed = !request.exists();
+        reset.request()?;
         format!(
             "The server resets its data when it next starts. To cancel, remove {}.",
             request.display()
         )
     } else {
-        let outcome = match reset.run()? {
-            Some(copy) => format!("The data is preserved in {}", kept::locations(&copy)),
+        preserved = reset.run()?.map(|copy| kept::locations(&copy));
+        changed = preserved.is_some();
+        let outcome = match &preserved {
+            Some(copy) => format!("The data is preserved in {copy}"),
             None => format!("{dir} has no data"),
         };
         format!("{outcome}. At its next start, a member synchronises from the leader.")
     };
     let kept = reset.membership().unwrap_or_default();
-    output::print(&format!("{report}\n{}", repair_output::members(&kept)))?;
+    args.format.print(
+        changed,
+        json!({"files": files, "preserved": preserved}),
+        &format!("{report}\n{}", repair_output::members(&kept)),
+    )?;
     Ok(ExitCode::SUCCESS)
 }

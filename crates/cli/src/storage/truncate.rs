@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::json;
 use zooid_config::ConfigSources;
 use zooid_ops::storage::truncate::truncate;
 
 use crate::shared::server_config::{self, Properties};
-use crate::terminal::output;
+use crate::terminal::outcome::OutputFormat;
 
 /// Discard the damaged part of a stopped standalone server's data, so that it can start.
 ///
@@ -35,6 +36,8 @@ pub(crate) struct TruncateArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
+    format: OutputFormat,
+    #[command(flatten)]
     properties: Properties,
 }
 
@@ -46,11 +49,19 @@ pub(crate) fn run(args: TruncateArgs) -> anyhow::Result<ExitCode> {
     let mut config = server_config::load(sources)?.config;
     config.data_log_dir = args.log_dir.unwrap_or(config.data_log_dir);
     let Some(done) = truncate(&config, args.yes)? else {
-        return Ok(output::printed(
+        args.format.print(
+            false,
+            json!({"damage": null}),
             "The data is intact. Nothing was changed.\n",
-            ExitCode::SUCCESS,
-        ));
+        )?;
+        return Ok(ExitCode::SUCCESS);
     };
+    let details = json!({
+        "damage": done.damage.to_string(),
+        "nodes": done.nodes,
+        "last_zxid": zooid_model::id::HexId(done.last_zxid),
+        "preserved": done.preserved.as_ref().map(|it| it.to_string_lossy()),
+    });
     let mut report = format!(
         "Damage: {}\nReadable: {} nodes, up to zxid {:#x}\n",
         done.damage, done.nodes, done.last_zxid
@@ -62,8 +73,6 @@ pub(crate) fn run(args: TruncateArgs) -> anyhow::Result<ExitCode> {
         true => "Later writes were discarded. Start the server.\n",
         false => "Nothing was changed. To discard all later writes, add --yes.\n",
     };
-    Ok(output::printed(
-        &report,
-        ExitCode::from(u8::from(!args.yes)),
-    ))
+    args.format.print(args.yes, details, &report)?;
+    Ok(ExitCode::from(u8::from(!args.yes)))
 }

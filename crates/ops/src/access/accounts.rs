@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use tokio::time::sleep;
-use zooid_node::administrators::LOCAL;
+use zooid_node::administrators::{LOCAL, hash};
 use zooid_node::auth::SUPER;
 use zooid_probe::{ProbeDepth, hosts};
 use zooid_proto::admin::{AdminSecret, is_valid_name};
@@ -49,6 +49,20 @@ pub async fn create(
         "the administrator {name} already exists: choose another name, or run zooid admin rm {name}"
     );
     admin.store(name, secret, duration).await
+}
+
+/// Whether `secret` is a valid credential of the administrator `name`.
+///
+/// # Errors
+/// The ensemble has no quorum, without which the answer may be outdated.
+pub async fn has_secret(
+    admin: &Administrator,
+    name: &str,
+    secret: &AdminSecret,
+) -> anyhow::Result<bool> {
+    admin.session().await?;
+    let (all, hash) = (list(admin).await?.0, hash(secret));
+    Ok(all.iter().any(|one| one.name == name && one.hash == hash))
 }
 
 /// Checks the name of a new administrator.

@@ -12,7 +12,7 @@ use crate::access::guarded::{create_parent, explain, has_parent, if_readable};
 /// How long an expired rule stays stored, which allows for a wrong clock on the operator's host.
 const EXPIRED_RETENTION_MS: i64 = 86_400_000;
 
-/// Sets the rule for a subject, and replaces its previous one atomically.
+/// Sets the rule for a subject, and replaces its previous one atomically. Returns `false` if it has that rule already, without an end.
 ///
 /// # Errors
 /// The rule is invalid, the client is not an administrator, or the leader does not support rules.
@@ -21,13 +21,20 @@ pub async fn set(
     subject: &Subject,
     action: Action,
     duration: Option<Duration>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     let duration_ms = duration.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
     let data = Rule::encode(subject, action, duration_ms).map_err(anyhow::Error::msg)?;
     create_parent(client, LIMITS).await.map_err(explain)?;
     let (path, acl) = (subject.path(), Rule::acl());
     let cutoff_ms = jiff::Timestamp::now().as_millisecond() - EXPIRED_RETENTION_MS;
     for rule in list(client).await? {
+        if rule.subject == *subject
+            && rule.action == action
+            && rule.expires_ms.is_none()
+            && duration.is_none()
+        {
+            return Ok(false);
+        }
         if !rule.is_active(cutoff_ms) {
             remove(client, &rule.subject).await?;
         }
@@ -48,7 +55,7 @@ pub async fn set(
         &acl,
         CreateMode::Persistent,
     ));
-    client.multi(&ops).await.map(drop).map_err(explain)
+    client.multi(&ops).await.map(|_| true).map_err(explain)
 }
 
 /// Returns the stored rules by subject, including expired ones.

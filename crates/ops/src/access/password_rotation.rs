@@ -24,7 +24,21 @@ pub async fn list(admin: &Administrator) -> anyhow::Result<OldPasswords> {
     Ok(merged(&PolicyViews::collect(admin, None).await?))
 }
 
-/// Sets a new password, and keeps the current one. `fresh_salt` is for a user that has no SCRAM keys.
+/// Returns the salt of a user's SCRAM keys.
+///
+/// # Errors
+/// No member answers.
+pub async fn current_salt(admin: &Administrator, name: &str) -> anyhow::Result<Option<Salt>> {
+    Ok(PolicyViews::collect(admin, Some(name))
+        .await?
+        .newest()?
+        .1
+        .salt
+        .clone())
+}
+
+/// Sets a new password, and keeps the current one. `fresh_salt` is for a user that has no SCRAM keys. Returns `None` if the
+/// user has both already.
 ///
 /// # Errors
 /// The user is unknown or has two passwords, or a member may not support that.
@@ -34,7 +48,7 @@ pub async fn rotate(
     password: &Secret,
     services: &[Service],
     fresh_salt: Salt,
-) -> anyhow::Result<UpdateOutcome> {
+) -> anyhow::Result<Option<UpdateOutcome>> {
     let views = PolicyViews::collect(admin, Some(name)).await?;
     let salt = views.newest()?.1.salt.clone().unwrap_or(fresh_salt);
     views.require_support("two passwords", false)?;
@@ -42,7 +56,9 @@ pub async fn rotate(
         name: name.to_owned(),
         hashes: hash_with_salt(name, password, services, &salt),
     };
-    views.commit(admin, update).await
+    // A user with two passwords accepts only a repetition.
+    let is_repeated = merged(&views).contains_key(name);
+    Ok(Some(views.commit(admin, update).await?).filter(|_| !is_repeated))
 }
 
 /// Removes a user's old password. Returns `None` if it has none.

@@ -4,6 +4,7 @@ use crate::pki::ca::{CertificateAuthority, CertificateSubject, IssuedCertificate
 use crate::pki::directory::PrivateDirectory;
 use crate::pki::ensemble::{Ensemble, MemberKeyFile};
 use anyhow::{Context, Result, bail};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use zooid_proto::Secret;
@@ -49,10 +50,10 @@ pub struct GeneratedFiles {
     pub member_host: Option<String>,
 }
 
-/// Issues the certificates, and creates the CA first if the directory has none. No file is ever overwritten.
+/// Issues the missing certificates, and creates the CA first if the directory has none. No file is ever overwritten.
 ///
 /// # Errors
-/// A certificate exists and `renew` is not set, `renew` finds nothing to renew, the CA is incomplete or expired, or a
+/// A different certificate exists and `renew` is not set, `renew` finds nothing to renew, the CA is incomplete or expired, or a
 /// file cannot be written.
 pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
     if request.renew {
@@ -65,6 +66,8 @@ pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
             holders.push(holder);
         }
     }
+    let is_repeatable = !request.renew && request.ensemble.is_none();
+    holders.retain(|holder| !(is_repeatable && is_issued(&directory, holder)));
     let files: Vec<String> = holders.iter().map(|holder| file_name(holder)).collect();
     check_conflicts(&directory, &files, request.renew)?;
     let member = |holder| MemberKeyFile {
@@ -101,6 +104,24 @@ pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
         configs: configs.transpose()?,
         member_host: known_member(&directory),
     })
+}
+
+/// Whether the directory has both files of a valid certificate with exactly the holder's names.
+fn is_issued(directory: &PrivateDirectory, holder: &CertificateSubject) -> bool {
+    let file = file_name(holder);
+    let pem = directory.read(&format!("{file}.pem")).ok().flatten();
+    let Some(about) = pem.and_then(|pem| summary_of(pem.as_bytes())) else {
+        return false;
+    };
+    let lowercase =
+        |names: &[String]| BTreeSet::from_iter(names.iter().map(|it| it.to_ascii_lowercase()));
+    let has_names = match holder {
+        CertificateSubject::Member(names) => lowercase(names) == lowercase(&about.names),
+        CertificateSubject::Client(name) => {
+            about.names.is_empty() && about.subject == format!("CN={name}")
+        }
+    };
+    has_names && about.until > SystemTime::now() && directory.has(&format!("{file}.p12"))
 }
 
 /// Rejects a renewal in the wrong directory, whose certificates would come from a CA that no member trusts.
@@ -238,6 +259,10 @@ pub fn omitted_names(dir: &Path, names: &[String]) -> Result<Vec<String>> {
 }
 
 fn names_in(pem: &[u8]) -> Option<Vec<String>> {
+    Some(summary_of(pem)?.names)
+}
+
+fn summary_of(pem: &[u8]) -> Option<CertificateSummary> {
     let chain = zooid_tls::stores::trusted(pem, &Secret::default()).ok()?;
-    Some(CertificateSummary::of(chain.first()?)?.names)
+    CertificateSummary::of(chain.first()?)
 }

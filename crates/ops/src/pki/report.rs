@@ -4,17 +4,31 @@ use std::fmt::{Display, Write as _};
 use std::time::SystemTime;
 
 use jiff::Timestamp;
+use serde::Serialize;
 use zooid_tls::{CertificateSummary, is_renewal_overdue};
 
 const DAY_S: u64 = 24 * 60 * 60;
 
 /// The findings, one per line.
+#[derive(Serialize)]
 pub struct Report {
     text: String,
+    #[serde(rename = "failed")]
     has_failed: bool,
+    certificates: Vec<CheckedCertificate>,
     /// The minimum remaining validity.
+    #[serde(skip)]
     days: i64,
+    #[serde(skip)]
     now: SystemTime,
+}
+
+#[derive(Serialize)]
+struct CheckedCertificate {
+    subject: String,
+    names: Vec<String>,
+    days_left: i64,
+    failed: bool,
 }
 
 impl Report {
@@ -23,6 +37,7 @@ impl Report {
         Report {
             text: String::new(),
             has_failed: false,
+            certificates: Vec::new(),
             days: days.into(),
             now: SystemTime::now(),
         }
@@ -63,6 +78,12 @@ impl Report {
             left < self.days
         };
         self.has_failed |= is_bad;
+        self.certificates.push(CheckedCertificate {
+            subject: about.subject.clone(),
+            names: about.names.clone(),
+            days_left: left,
+            failed: is_bad,
+        });
         self.note(text);
     }
 

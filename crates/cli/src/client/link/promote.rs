@@ -3,13 +3,15 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::json;
 use zooid_link::promote::promote;
 use zooid_options::link::TrustArgs;
 
 use super::print::{ProgressPrinter, timestamp, warn_about};
 use super::{TargetArgs, with_session};
 use crate::shared::executor;
-use crate::terminal::output::{print, print_error};
+use crate::terminal::outcome::OutputFormat;
+use crate::terminal::output::print_error;
 
 /// Make the target of a link writable after its source was lost.
 ///
@@ -25,6 +27,8 @@ pub(super) struct PromoteArgs {
     /// Promote even if the link still reaches its source or has not completed its full sync.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    format: OutputFormat,
     #[command(flatten)]
     trust: TrustArgs,
     #[command(flatten)]
@@ -46,12 +50,17 @@ pub(super) fn run(args: &PromoteArgs) -> anyhow::Result<ExitCode> {
             "zooid: warning: the link could not read {count} of the source's subtrees, which are missing here"
         ));
     }
-    print(&format!(
-        "The target accepts writes: restart the clients with the address {}.\n\
+    let details = json!({"last_change": timestamp(promotion.link.state.time), "unreadable": promotion.link.problems.unreadable});
+    args.format.print(
+        !promotion.is_repeated,
+        details,
+        &format!(
+            "The target accepts writes: restart the clients with the address {}.\n\
          The last replicated change was made at {}. Later writes to the source are missing here.\n\
          The source is not fenced. If it returns, keep clients away from it.\n",
-        connection.servers,
-        timestamp(promotion.link.state.time)
-    ))?;
+            connection.servers,
+            timestamp(promotion.link.state.time)
+        ),
+    )?;
     Ok(ExitCode::SUCCESS)
 }

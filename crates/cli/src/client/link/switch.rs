@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
 use clap::Args;
+use serde_json::json;
 use zooid_link::switchover::{ReverseLink, Switchover, SwitchoverError, TreeMismatchError};
 use zooid_link::{CounterGapError, CounterGapPolicy, EphemeralPolicy};
 use zooid_options::link::TrustArgs;
@@ -12,7 +13,8 @@ use zooid_options::{Connection, SessionArgs, SourceArgs};
 use super::print::{MAX_LISTED, ProgressPrinter, report, warn_about};
 use super::{TargetArgs, rules, with_session};
 use crate::shared::{executor, signals};
-use crate::terminal::output::{print, print_error};
+use crate::terminal::outcome::OutputFormat;
+use crate::terminal::output::print_error;
 use crate::terminal::prompt;
 use crate::terminal::text::shown;
 
@@ -35,6 +37,8 @@ pub(super) struct SwitchArgs {
     /// Switch even if the target cannot continue a parent's sequence numbers.
     #[arg(long)]
     ignore_sequence_counters: bool,
+    #[command(flatten)]
+    format: OutputFormat,
     #[command(flatten)]
     source: SourceArgs,
     /// Client addresses of the source. Without --from-context, the connection options apply to both sides.
@@ -73,7 +77,7 @@ pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
         },
     };
     let members = http.into();
-    let text = executor::block_on(with_session("target", &to, async |target| {
+    executor::block_on(with_session("target", &to, async |target| {
         with_session("source", &from, async |source| {
             if requires_login(&from).await && !requires_login(&to).await {
                 print_error("warning: only the source requires a login, and links do not copy users or settings");
@@ -97,7 +101,6 @@ pub(super) fn run(args: &SwitchArgs) -> anyhow::Result<ExitCode> {
         })
         .await
     }))??;
-    print(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -116,11 +119,7 @@ async fn requires_login(connection: &Connection) -> bool {
     is_refused
 }
 
-async fn switch(
-    args: &SwitchArgs,
-    to: &str,
-    switchover: &Switchover<'_>,
-) -> anyhow::Result<String> {
+async fn switch(args: &SwitchArgs, to: &str, switchover: &Switchover<'_>) -> anyhow::Result<()> {
     if let Some(addresses) = &args.to_http {
         switchover.check_target_http(addresses).await?;
     }
@@ -130,12 +129,14 @@ async fn switch(
     };
     if args.dry_run {
         let plan = switchover.dry_run(gaps).await.map_err(explain)?;
-        return Ok(format!(
+        let details =
+            json!({"roots": plan.roots, "outage_seconds": plan.estimated_outage.as_secs_f64()});
+        return Ok(args.format.print(false, details, &format!(
             "The switchover is possible. It fences {} in the source, with an estimated write outage of {:.2} s.\n{}\n",
             plan.roots.join(", "),
             plan.estimated_outage.as_secs_f64(),
             reverse_command(args, to, plan.reverse)
-        ));
+        ))?);
     }
     let outcome = switchover.run(gaps, signals::stop()?).await;
     let outcome = outcome.map_err(explain)?;
@@ -143,12 +144,17 @@ async fn switch(
     let outage = outcome
         .outage
         .map(|outage| format!(" The write outage lasted {:.2} s.", outage.as_secs_f64()));
-    Ok(format!(
-        "The target accepts writes: restart the clients with the address {}.{}\n{}\n",
-        to,
-        outage.unwrap_or_default(),
-        reverse_command(args, to, outcome.reverse)
-    ))
+    let reverse = reverse_command(args, to, outcome.reverse);
+    let details =
+        json!({"outage_seconds": outcome.outage.map(|it| it.as_secs_f64()), "reverse": reverse});
+    Ok(args.format.print(
+        !outcome.is_repeated,
+        details,
+        &format!(
+            "The target accepts writes: restart the clients with the address {to}.{}\n{reverse}\n",
+            outage.unwrap_or_default(),
+        ),
+    )?)
 }
 
 fn explain(SwitchoverError { error, side }: SwitchoverError) -> anyhow::Error {

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::json;
 use zooid_link::LaggingSequenceCounter;
 use zooid_link::verify::{Report, verify_with_counters};
 use zooid_options::SourceArgs;
@@ -10,7 +11,7 @@ use zooid_options::SourceArgs;
 use super::print::{MAX_LISTED, ProgressPrinter, report};
 use super::{TargetArgs, exit_code, rules, with_session};
 use crate::shared::executor;
-use crate::terminal::output::{print, print_error};
+use crate::terminal::output::{print, print_error, print_json};
 use crate::terminal::text::shown;
 
 /// The number of bytes of a digest that are printed.
@@ -34,6 +35,9 @@ pub(super) struct VerifyArgs {
     /// List all differences instead of the first 50.
     #[arg(long)]
     all: bool,
+    /// Print one JSON object, with all differences, instead of text.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
@@ -56,8 +60,23 @@ pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
             ))
         }))??;
     warn_about_counters(&counters, limit);
-    print(&(digests(&result) + &report(&result, limit)))?;
     let is_exposed = warnings.iter().any(|it| it.is_exposure);
+    let differences = result
+        .differences
+        .iter()
+        .map(|it| json!({"path": it.path, "kind": it.what.word()}));
+    match args.json {
+        true => print_json(&json!({
+            "equal": result.is_equal(),
+            "exposed": is_exposed,
+            "nodes": result.nodes,
+            "differences": Vec::from_iter(differences),
+            "unreadable": result.unreadable,
+            "absent": result.missing_subtrees,
+            "unsettled": result.unsettled,
+        }))?,
+        false => print(&(digests(&result) + &report(&result, limit)))?,
+    }
     if is_exposed {
         print_error(
             "zooid: anyone can read nodes in the target that a subtree ACL protects in the source",

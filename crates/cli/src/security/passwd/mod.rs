@@ -10,10 +10,10 @@ use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use zooid_proto::Secret;
 use zooid_sasl::principal::Principal;
-use zooid_sasl::{Service, Users, users};
+use zooid_sasl::{Service, Users, hash_with_salt, users};
 
 use crate::shared::admin_args::AdminArgs;
-use crate::shared::reload_args::{Mode, ReloadOptions};
+use crate::shared::reload_args::{Mode, ReloadOptions, Verdict};
 use crate::terminal::output;
 use crate::terminal::text::{ColumnAlignment, counted, table};
 use rotation::{Rotation, RotationArgs};
@@ -208,7 +208,7 @@ pub(crate) fn run(args: &PasswdArgs) -> anyhow::Result<()> {
              for the password. To create that file, write ./{file}"
         );
     }
-    edit(args, args.delete.then_some(true))
+    edit(args, None)
 }
 
 /// Recognises `passwd add bob`, and asks a person who may have typed `passwd bob PASSWORD`.
@@ -268,12 +268,16 @@ fn edit_ensemble(
 ) -> anyhow::Result<()> {
     let name = &args.name;
     let mut edits = Edits::default();
-    edits.user = Some(UserEdit::new(
-        name,
-        new_password(args)?.as_ref(),
-        services,
-        random,
-    ));
+    let password = new_password(args)?;
+    let mut user = UserEdit::new(name, password.as_ref(), services, random);
+    if let Some(password) = password.as_ref().filter(|_| args.scram_only) {
+        let salt = args
+            .options
+            .admin
+            .run(async |admin| password_rotation::current_salt(admin, name).await)?;
+        user.with_current_salt = salt.map(|salt| hash_with_salt(name, password, services, &salt));
+    }
+    edits.user = Some(user);
     edits.is_exclusive = true;
     args.options.run(edits, Mode::Apply, |reload| {
         let exists = reload.plans.iter().any(|(_, plan)| plan.has_user);
@@ -281,11 +285,26 @@ fn edit_ensemble(
             exists || must_exist != Some(true),
             "there is no user {name}"
         );
+        let mut plans = reload.plans.iter().map(|(_, plan)| plan);
+        let is_add = must_exist == Some(false);
         ensure!(
-            !exists || must_exist != Some(false),
-            "the user {name} exists: change its password with `zooid user passwd`"
+            !is_add
+                || plans
+                    .clone()
+                    .all(|plan| plan.has_password || !plan.has_user),
+            "the user {name} exists with another password: change it with `zooid user passwd`"
         );
-        Ok(format!("{} the user {name}", outcome(args, exists)))
+        // Without a quorum, these members may not have the latest password.
+        let is_current = plans.clone().any(|plan| plan.policy.is_serving);
+        if is_current && plans.all(|plan| plan.has_password && (is_add || plan.keeps_users)) {
+            return Ok(Verdict::NothingToDo(format!(
+                "the user {name} has this password"
+            )));
+        }
+        Ok(Verdict::Apply(format!(
+            "{} the user {name}",
+            outcome(args, exists)
+        )))
     })
 }
 
@@ -304,8 +323,15 @@ fn edit_file(
     // Refuse to overwrite a file that is not a password file.
     let known = Users::read(&text, [0; 32]).with_context(|| shown.to_string())?;
     let exists = known.names().any(|known| known == name);
-    let may_add = !args.delete && !args.rotation.is_set();
-    ensure!(exists || may_add, "{shown}: there is no user {name}");
+    ensure!(
+        exists || !args.rotation.is_set(),
+        "{shown}: there is no user {name}"
+    );
+    if args.delete && !exists {
+        return Ok(output::print(&format!(
+            "Nothing to do: {shown} has no user {name}.\n"
+        ))?);
+    }
     let text = match args.rotation.is_set() {
         true => rotation(args, services, random)?.apply_to_file(&text)?,
         false => users::edit(&text, name, new_password(args)?.as_ref(), services, &random),

@@ -42,8 +42,7 @@ impl Rotation<'_> {
         let outcome = options.admin.run(async |admin| match &self.password {
             Some(password) => {
                 let salt = self.fresh_salt();
-                let outcome = password_rotation::rotate(admin, name, password, self.services, salt);
-                outcome.await.map(Some)
+                password_rotation::rotate(admin, name, password, self.services, salt).await
             }
             None => {
                 let (users, _) = zooid_ops::reload::users(admin).await?;
@@ -55,7 +54,10 @@ impl Rotation<'_> {
             Some(_) => format!("The user {name} has the new and the old password"),
             None => format!("Discarded the old password of {name}"),
         };
-        let unchanged = format!("Nothing to do: the user {name} has no old password");
+        let unchanged = match self.password {
+            Some(_) => format!("Nothing to do: the user {name} has the new and the old password"),
+            None => format!("Nothing to do: the user {name} has no old password"),
+        };
         print_update(outcome, [&done, &unchanged], options.json)
     }
 

@@ -41,6 +41,9 @@ pub(super) struct CheckArgs {
     /// Fail if a certificate expires within this many days.
     #[arg(long, value_name = "DAYS", default_value_t = 0)]
     days: u32,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     properties: Properties,
 }
@@ -80,7 +83,10 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode> {
             report.fail(target, "no such file; to check a server, use HOST:PORT");
         }
     }
-    crate::terminal::output::print(report.text())?;
+    match args.json {
+        true => crate::terminal::output::print_json(&report)?,
+        false => crate::terminal::output::print(report.text())?,
+    }
     Ok(ExitCode::from(u8::from(report.has_failed())))
 }
 

@@ -7,7 +7,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Args;
 use jiff::Timestamp;
+use serde_json::json;
 
+use crate::terminal::outcome::OutputFormat;
 use zooid_ops::pki::names::{client, member};
 use zooid_ops::pki::{CLIENT_PORT, CertificateSubject, GeneratedFiles, InitOptions, KeyKind};
 
@@ -44,6 +46,8 @@ pub(super) struct InitArgs {
     /// With --renew, drop the names that --member omits.
     #[arg(long, requires = "renew")]
     replace_names: bool,
+    #[command(flatten)]
+    format: OutputFormat,
 }
 
 pub(super) fn run(args: &InitArgs) -> Result<ExitCode> {
@@ -76,7 +80,25 @@ pub(super) fn run(args: &InitArgs) -> Result<ExitCode> {
         key_kind: if args.rsa { KeyKind::Rsa } else { KeyKind::Ec },
         renew: args.renew,
     })?;
-    crate::terminal::output::print(&describe(&outcome, args.renew)?)?;
+    let (dir, changed) = (&outcome.dir, !outcome.issued.is_empty());
+    let issued = Vec::from_iter(
+        outcome
+            .issued
+            .iter()
+            .map(|(_, file, _)| format!("{file}.pem")),
+    );
+    let text = match changed {
+        true => describe(&outcome, args.renew)?,
+        false => format!(
+            "Nothing to do: {} has these certificates. --renew issues them again.\n",
+            dir.display()
+        ),
+    };
+    args.format.print(
+        changed,
+        json!({"dir": dir.to_string_lossy(), "issued": issued}),
+        &text,
+    )?;
     Ok(ExitCode::SUCCESS)
 }
 

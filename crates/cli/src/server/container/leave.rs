@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use serde_json::json;
 use zooid_config::examine;
 use zooid_model::units::seconds;
 use zooid_ops::bootstrap::{leave, leave_for};
 
 use crate::shared::server_config::ServeArgs;
+use crate::terminal::outcome::OutputFormat;
 
 /// Pass the options that the server was started with, if any.
 #[derive(Args)]
@@ -23,6 +25,8 @@ pub(crate) struct LeaveArgs {
     #[arg(long, value_name = "ID")]
     id: Option<i64>,
     #[command(flatten)]
+    format: OutputFormat,
+    #[command(flatten)]
     server: ServeArgs,
 }
 
@@ -33,5 +37,11 @@ pub(crate) fn run(args: LeaveArgs) -> anyhow::Result<ExitCode> {
         Some(id) => leave_for(&config.data_dir, id, args.timeout)?,
         None => leave(&config.data_dir, args.timeout)?,
     }
+    let id = args.id.or(config.my_id);
+    let was_member = config
+        .membership
+        .zip(id)
+        .is_none_or(|(all, id)| all.members.contains_key(&id));
+    args.format.print(was_member, json!({"id": id}), "")?;
     Ok(ExitCode::SUCCESS)
 }

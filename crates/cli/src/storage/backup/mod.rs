@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use serde_json::json;
 use zooid_backup::{Archive, BackupError, Catalog, EncryptionKeys, Retention};
 use zooid_ops::addresses::locate::{first_serving, has_live_token, local_member};
 use zooid_ops::backup::{self, Server, Source};
@@ -20,6 +21,7 @@ use crate::shared::memory_args::MemoryArgs;
 use crate::shared::target::{
     Reach, Target, read_config, report_unselected, without_current_context,
 };
+use crate::terminal::outcome::OutputFormat;
 use crate::terminal::progress::during;
 use crate::terminal::{output, text};
 
@@ -68,6 +70,8 @@ enum Command {
     Keygen {
         /// New file for the secret key. Servers need only the public key, which is printed.
         file: PathBuf,
+        #[command(flatten)]
+        format: OutputFormat,
     },
 }
 
@@ -172,8 +176,9 @@ impl ArchiveArgs {
 pub(crate) fn run(args: BackupArgs) -> anyhow::Result<ExitCode> {
     let result = match args.command {
         None => return create(&args.create),
-        Some(Command::Keygen { file }) => {
-            output::print(&(backup::generate_key(&file)? + "\n"))?;
+        Some(Command::Keygen { file, format }) => {
+            let key = backup::generate_key(&file)?;
+            format.print(true, json!({"public_key": key}), &format!("{key}\n"))?;
             return Ok(ExitCode::SUCCESS);
         }
         Some(Command::List(args)) => list(&args),
@@ -281,7 +286,21 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
     let archive = args.archive.open()?;
     let run = || executor::block_on(backup::create(&archive, source, retention));
     let created = during("backing up", run)??;
-    args.archive.print(&created, report::created)?;
+    let (backup, format) = (
+        args.archive.location(),
+        OutputFormat {
+            json: args.archive.json,
+        },
+    );
+    let details = json!(BackupResultJson {
+        backup,
+        result: &created
+    });
+    format.print(
+        !created.stored.is_empty(),
+        details,
+        &report::created(&text::shown(backup), &created),
+    )?;
     match created.error {
         Some(error) => bail!("the backup is incomplete: {error}"),
         None => Ok(ExitCode::SUCCESS),

@@ -196,6 +196,7 @@ struct ReportJson<'a> {
     writes_may_be_missing: bool,
     forbidden: &'a [String],
     done: Option<&'a Recovery>,
+    changed: bool,
 }
 
 #[derive(Serialize)]
@@ -240,6 +241,7 @@ pub(super) fn json(assessment: &Assessment, done: Option<&Recovery>) -> serde_js
         writes_may_be_missing: assessment.may_lose_writes,
         forbidden: &assessment.blockers,
         done,
+        changed: done.is_some(),
     };
     Ok(serde_json::to_string_pretty(&report)? + "\n")
 }

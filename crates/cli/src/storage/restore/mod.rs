@@ -22,6 +22,7 @@ use crate::shared::memory_args::MemoryArgs;
 use crate::shared::repair_output::{self, AboveZxidArg};
 use crate::shared::target::{Reach, Target, report_unselected};
 use crate::terminal::advice;
+use crate::terminal::outcome::with_changed;
 use crate::terminal::output::{self, print_error};
 use crate::terminal::progress::{self, during};
 use crate::terminal::text::shown;
@@ -247,7 +248,10 @@ fn to_directory(args: &RestoreArgs, backup: &BackupSource) -> anyhow::Result<Exi
         text += &(repair_output::first_zxid(restored.epoch) + "\n");
     }
     output::print(&match args.json {
-        true => serde_json::to_string_pretty(&restored)? + "\n",
+        true => {
+            serde_json::to_string_pretty(&with_changed(serde_json::json!(restored), !args.dry_run))?
+                + "\n"
+        }
         false => text,
     })?;
     Ok(ExitCode::SUCCESS)

@@ -74,6 +74,7 @@ enum RestoreEventJson<'a> {
     },
     Sum {
         dry_run: bool,
+        changed: bool,
         #[serde(flatten)]
         summary: &'a Summary,
         #[serde(flatten)]
@@ -141,6 +142,7 @@ impl Printer {
         match summary {
             Some(summary) if self.json => self.line(&json_line(&RestoreEventJson::Sum {
                 dry_run,
+                changed: !dry_run && summary.changes() > 0,
                 summary,
                 point,
             })),

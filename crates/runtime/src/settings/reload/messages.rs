@@ -33,6 +33,9 @@ pub struct UserEdit {
     pub(crate) hashes: Vec<String>,
     /// Gives a new file the same decoy on all members, or comparing them would reveal which users exist.
     pub(super) decoy_seed: users::Seed,
+    /// The lines of the same password with the user's current salt, if its new hashes cannot be compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub with_current_salt: Option<String>,
 }
 
 impl UserEdit {
@@ -55,6 +58,7 @@ impl UserEdit {
             name: name.to_owned(),
             hashes: hashes.map(str::to_owned).collect(),
             decoy_seed: random,
+            with_current_salt: None,
         }
     }
 
@@ -78,6 +82,12 @@ pub struct Plan {
     pub needs_restart: Vec<Change>,
     /// Whether the edited user exists before the reload.
     pub has_user: bool,
+    /// Whether it has the new password already.
+    #[serde(default)]
+    pub has_password: bool,
+    /// Whether all users stay as they are, and where they are stored.
+    #[serde(default)]
+    pub keeps_users: bool,
     /// The number of connected clients that lose access.
     pub locked_out_count: usize,
     /// The first of those clients.

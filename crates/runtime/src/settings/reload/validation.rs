@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use zooid_config::{Config, MemberConfig, MemberSources, Policy, ReloadedConfig, Warning};
 use zooid_node::AccessChange;
+use zooid_sasl::{has_old_password, is_current_password};
 use zooid_store::OsFileSystem;
 
 /// The number of locked-out clients that one member names.
@@ -94,6 +95,7 @@ impl ReloadRequest<'_> {
         let id = running.config.ensemble.as_ref().map(|own| own.sid);
         // `zooid user` needs this to refuse to add a user that exists, or to change one that does not.
         let has_user = (edits.user.as_ref()).is_some_and(|user| old_users.contains(&user.name));
+        let (has_password, keeps_users) = self.compare_users(&next.sources);
         let mut plan = Plan {
             id,
             members: match id {
@@ -104,6 +106,8 @@ impl ReloadRequest<'_> {
             changes,
             needs_restart,
             has_user,
+            has_password,
+            keeps_users,
             locked_out_count: locked_out.len(),
             locked_out: (locked_out.iter().take(MAX_NAMED_CLIENTS))
                 .map(|connection| clients::describe(&server.shared, connection))
@@ -127,6 +131,35 @@ impl ReloadRequest<'_> {
             keys,
             removed_users,
         })
+    }
+
+    /// Returns [`Plan::has_password`] and [`Plan::keeps_users`].
+    fn compare_users(&self, next: &MemberSources) -> (bool, bool) {
+        let (mut before, mut after) = (
+            self.running.sources.users(self.policy),
+            next.users(self.policy),
+        );
+        let Some((user, new)) =
+            (self.edits.user.as_ref()).and_then(|user| Some((user, user.lines()?)))
+        else {
+            return (false, before == after);
+        };
+        let (name, new) = (&user.name, user.with_current_salt.as_ref().unwrap_or(&new));
+        let Some(own) = before.remove(name) else {
+            return (false, false);
+        };
+        after.remove(name);
+        let has_password = is_current_password(name, &own, new);
+        // The edit would also end a rotation, or move a user from the members' files to the policy.
+        let is_replicated = self
+            .policy
+            .users
+            .get(name)
+            .is_some_and(|entry| entry.value.as_ref() == Some(&own));
+        (
+            has_password,
+            has_password && is_replicated && !has_old_password(&own) && before == after,
+        )
     }
 
     /// Reads the files. A command with [`ReloadRequest::only_keys`] takes just the lines of those keys from them.
