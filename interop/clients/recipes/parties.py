@@ -20,6 +20,7 @@ COMMANDS: dict[str, list[str]] = {
     "curator": ["java", "-Xmx256m", QUICK, "-Dzookeeper.log.level=ERROR", "-cp", CLASSES, "zooid.interop.Party"],
     "kazoo": [sys.executable, os.path.join(HERE, "kazoo_party.py")],
     "ours": [os.path.join(INTEROP_OUT, "recipes", "party")],
+    "python": [os.path.join(INTEROP_OUT, "wheel", "venv", "bin", "python"), os.path.join(HERE, "python_party.py")],
     "script": [os.path.join(HERE, "script_party")],
 }
 """By the kind of a party. Each gets its name, the addresses of the servers, the port of the judge, and things."""
@@ -51,6 +52,12 @@ class Party(Process):
         self.pause()
         if self.kind != "script":
             self.judge.frozen(self.name)
+
+    def terminate_holder(self, thing: str) -> None:
+        """Sends SIGTERM to the `zooid lock` of a script party."""
+        search = ["pgrep", "--pgroup", str(self.process.pid), "--full", f" lock --server .* /trial/{thing} "]
+        for pid in subprocess.check_output(search).split():
+            os.kill(int(pid), signal.SIGTERM)
 
     def resume(self) -> None:
         os.killpg(self.process.pid, signal.SIGCONT)

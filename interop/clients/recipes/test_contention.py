@@ -17,7 +17,7 @@ from .trial import FAULTS, SHORT, THINGS, Trial
 pytestmark = pytest.mark.java
 
 ENSEMBLES = list(dict.fromkeys((KIND * 3, "jjj")))
-PARTIES = ["curator", "kazoo", "ours", "script"]
+PARTIES = ["curator", "kazoo", "ours", "python", "script"]
 JAVA_FAULTS = ["connections_silent"]
 """In the default run, Apache ZooKeeper only serves as the reference for the parties' behaviour."""
 LONG_TURNS = 10_000

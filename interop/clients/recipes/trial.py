@@ -25,8 +25,8 @@ THINGS = {
     "kazoo-mutex": ("kazoo", "ours"),
     "kazoo-read-write": ("kazoo", "ours"),
     "kazoo-semaphore": ("kazoo", "ours"),
-    "both-curator-mutex": ("curator", "ours"),
-    "both-kazoo-mutex": ("kazoo", "ours", "script"),
+    "both-curator-mutex": ("curator", "ours", "python", "script"),
+    "both-kazoo-mutex": ("kazoo", "ours", "python", "script"),
     "barrier": ("curator", "kazoo", "ours"),
     "meeting": ("curator", "kazoo", "ours"),
     "queue": ("curator", "ours"),
@@ -252,6 +252,15 @@ class Trial:
                 party.start()
         return ""
 
+    def scripts_terminated(self) -> str:
+        """The signal ends the command at once, while its worker goes on writing."""
+        for party in (party for party in self.one_of_each() if party.kind == "script"):
+            for name in (name for name, kinds in self.things.items() if party.kind in kinds):
+                hold = self.judge.catch(name, party.name)
+                party.terminate_holder(name)
+                self.taken_over([hold])
+        return ""
+
     def connections_reset(self) -> str:
         for _ in range(2):
             self.everybody_gets_turns()
@@ -280,4 +289,4 @@ class Trial:
 
 FAULTS: dict[str, Callable[[Trial], str]] = {function.__name__: function for function in (
     Trial.connections_reset, Trial.leader_killed, Trial.clients_frozen, Trial.connections_silent, Trial.clients_killed,
-    Trial.connections_stalled)}
+    Trial.connections_stalled, Trial.scripts_terminated)}

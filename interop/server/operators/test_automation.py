@@ -12,8 +12,6 @@ from .test_administrators import fails
 from .test_limits import DEFAULTS, DefaultEnsemble, prepare, says, succeeds
 from .test_transfer_leader import zooid
 
-pytestmark = zooid_only
-
 
 @pytest.fixture(autouse=True)
 def workstation(folder, monkeypatch):
@@ -27,6 +25,7 @@ def changed(command):
     return json.loads(result.stdout)["changed"]
 
 
+@zooid_only
 @on("zzz", settings=DEFAULTS, setup=prepare, factory=DefaultEnsemble)
 def test_a_repeated_command_changes_nothing(ensemble):
     member = ensemble.followers()[0]
@@ -69,6 +68,7 @@ def test_a_repeated_command_changes_nothing(ensemble):
     says(fails("user", "add", "app", "--password-file", "two", "--config", member.config), "exists with another password")
 
 
+@zooid_only
 @on("zzz", settings=DEFAULTS, setup=prepare, factory=DefaultEnsemble)
 def test_history_needs_only_the_client_addresses(ensemble):
     member = ensemble.followers()[0]

@@ -1,5 +1,6 @@
 """Links after a wipe, a restore, a wrong option or a lost site. The checks run the commands that the messages recommend."""
 
+import json
 import os
 import re
 import shutil

@@ -12,7 +12,7 @@ from pathlib import Path
 from harness.expect import DEADLINE_S, Failure, eventually, require, same
 from harness.server import ZOOID
 
-from .tool import TIMEOUT_MS, Tool
+from .tool import TIMEOUT_MS, Tool, gone
 
 CTRL_C, CTRL_Z = b"\x03", b"\x1a"
 
@@ -61,6 +61,21 @@ def test_a_command_reads_what_is_typed(tool: Tool) -> None:
         terminal.type(b"some words\n")
         terminal.until("got <some words>")
         same(terminal.code(), 0)
+
+
+def test_ctrl_c_keeps_the_lock_for_a_slow_worker_until_a_second_one(tool: Tool) -> None:
+    # A background process of a script ignores SIGINT.
+    script = "sh -c 'echo $$ > worker; exec sleep 600' & echo ready; read never"
+    with Terminal(tool, ZOOID, "lock", "/slow-keys", "--", "sh", "-c", script) as terminal:
+        terminal.until("ready\n")
+        worker = tool.file("worker")
+        terminal.type(CTRL_C)
+        terminal.until("keeping /slow-keys until these processes exit")
+        tool.run("lock", "--no-wait", "/slow-keys", "true", code=1)
+        terminal.type(CTRL_C)
+        same(terminal.code(), -2)
+    gone(worker)
+    same(tool.line("/slow-keys"), [])
 
 
 def test_ctrl_c_ends_the_script_around_it(tool: Tool) -> None:

@@ -42,7 +42,7 @@ const RULES: &[Rule] = &[
     rule("deploy/compose deploy/debian xtask/src/dist", "book guides health members packages replay"),
     rule("deploy/grafana deploy/prometheus", "book chart guides packages prometheus"),
     rule("fuzz/corpus fuzz/fuzz_targets fuzz/src xtask/src/fuzz.rs", "fuzz"),
-    rule("python/src python/tests python/zooid", "availability interface macos wheel"),
+    rule("python/src python/tests python/zooid", "availability interface macos recipes wheel"),
 
     rule("crates/backup/src crates/runtime/src/backup crates/ops/src/restore crates/cli/src/storage/backup crates/cli/src/storage/restore",
         "backup beside book capacity changes chart console disasters formats guides health interface link link-kafka \

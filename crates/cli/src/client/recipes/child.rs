@@ -99,9 +99,13 @@ impl<'a> HeldResource<'a> {
         }
     }
 
+    /// Returns the path as the user knows it.
     fn name(&self) -> String {
         match self.kind {
-            HeldResourceKind::Hold(hold) => hold.path().to_owned(),
+            HeldResourceKind::Hold(hold) => {
+                let path = hold.path().rsplit_once('/').map_or("", |(parent, _)| parent);
+                if path.is_empty() { "/" } else { path }.to_owned()
+            }
             HeldResourceKind::Item(item) => item.path(),
         }
     }

@@ -1,0 +1,1 @@
+"""A client that OpenAPI Generator writes from the server's document."""
