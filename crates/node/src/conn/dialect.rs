@@ -157,7 +157,7 @@ impl Conn {
 
     /// If a getData names a virtual node, replaces the output from `start` on with its reply, and
     /// returns whether the read enables the extensions. A virtual node has no ACL and fires no watch.
-    /// If a subtree ACL denies its path, the caller gets only the rule list, without which it cannot copy safely.
+    /// If a subtree ACL denies its path, the caller gets only Zooid's features and the rule list, without which it cannot copy exactly.
     #[inline(never)]
     pub(super) fn answer_virtual_node(
         &self,
@@ -176,7 +176,7 @@ impl Conn {
                 is_denied,
             )
             .into(),
-            _ if is_denied => return None,
+            path if is_denied && path != paging::FEATURES => return None,
             path => keeper::virtual_node(&self.shared, self.max_frame_bytes(), path)?,
         };
         let response = GetDataResponse {

@@ -278,8 +278,12 @@ impl Conn {
                 (xid, tree.last_processed_zxid()),
                 error == ErrorCode::NoAuth,
             );
-            if self.answer_virtual_node(ids, body, is_denied, before, batch.out) == Some(true) {
-                self.dialect = Dialect::Extended;
+            if let Some(extends) = self.answer_virtual_node(ids, body, is_denied, before, batch.out)
+            {
+                reading.denials.clear();
+                if extends {
+                    self.dialect = Dialect::Extended;
+                }
             }
         }
         if let Some((bytes, limit)) = reading.memory.denial() {

@@ -77,6 +77,11 @@ impl RequestDenials {
         self.0.set(Some(denied));
     }
 
+    /// Forgets the denials of a request that succeeded after all.
+    pub(crate) fn clear(&self) {
+        self.0.take();
+    }
+
     /// Returns the rules without counting the request.
     pub(super) fn into_rules(self) -> impl Iterator<Item = Arc<SubtreeRule>> {
         let denied = self.0.into_inner().unwrap_or_default();

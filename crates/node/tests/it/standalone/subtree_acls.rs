@@ -504,6 +504,8 @@ fn the_rule_list_shows_entries_only_to_readers_and_never_a_hash() {
     check(&mut fixture, &["/bob"]);
     fixture.commit([("/", rule(ALL, "digest", "root:hash"))]);
     check(&mut fixture, &[]);
+    let (_, features) = fixture.call(ann, &raw(&get(zooid_proto::paging::FEATURES, false)));
+    assert!(String::from_utf8_lossy(&features).contains("list_page"));
 }
 
 #[test]
