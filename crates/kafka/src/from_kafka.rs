@@ -243,8 +243,15 @@ impl KafkaImporter<'_> {
         if !nodes.is_empty() {
             let observe = |change: Change, is_replicated| {
                 let Change {
-                    path, kind, data, ..
+                    path,
+                    kind,
+                    data,
+                    acl,
+                    ..
                 } = change.hashed();
+                if let Some(acl) = acl {
+                    nodes.observe_acl(&path, acl, is_replicated);
+                }
                 match (kind, data, is_replicated) {
                     (Kind::Delete, _, true) => nodes.observe_deleted(&path),
                     (Kind::Delete, ..) | (_, None, _) => {}

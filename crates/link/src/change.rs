@@ -143,7 +143,7 @@ struct Stat<'a> {
 }
 
 #[derive(Deserialize)]
-struct AclEntryJson<'a> {
+pub(crate) struct AclEntryJson<'a> {
     #[serde(borrow)]
     scheme: Cow<'a, str>,
     #[serde(borrow)]
@@ -264,7 +264,7 @@ fn number(text: &str) -> anyhow::Result<i64> {
     parse_id(text).with_context(|| format!("{text:?} is not an ID such as 0x1a"))
 }
 
-fn entry(entry: &AclEntryJson<'_>) -> anyhow::Result<Acl<'static>> {
+pub(crate) fn entry(entry: &AclEntryJson<'_>) -> anyhow::Result<Acl<'static>> {
     let mut bits = 0;
     for letter in entry.permissions.chars() {
         let known = perms::of(letter);

@@ -4,22 +4,27 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde::Deserialize;
+use zooid_client::Acl;
 use zooid_model::id::parse_id;
 
-use crate::change::NULL_HASH;
+use crate::change::{AclEntryJson, Kind, NULL_HASH, entry};
 use crate::mirror::UnverifiedNodes;
 use crate::stream::{SourceEndpoints, Stream, StreamOptions, StreamUpdate};
 
 #[derive(Deserialize)]
-struct HashedEvent {
+struct HashedEvent<'a> {
     path: String,
-    #[serde(flatten)]
-    after: HashedValue,
-    before: Option<HashedValue>,
+    kind: Kind,
+    #[serde(flatten, borrow)]
+    after: HashedValue<'a>,
+    #[serde(borrow)]
+    before: Option<HashedValue<'a>>,
 }
 
 #[derive(Deserialize)]
-struct HashedValue {
+struct HashedValue<'a> {
+    #[serde(borrow)]
+    acl: Option<Vec<AclEntryJson<'a>>>,
     /// `Some(None)` for null data, and `None` if the event does not show the data.
     #[serde(default, deserialize_with = "present")]
     #[expect(clippy::option_option, reason = "JSON tells null from absent")]
@@ -31,7 +36,14 @@ fn present<'a, D: serde::Deserializer<'a>>(json: D) -> Result<Option<Option<Stri
     Option::deserialize(json).map(Some)
 }
 
-impl HashedValue {
+impl HashedValue<'_> {
+    fn acl(&self) -> anyhow::Result<Option<Vec<Acl<'static>>>> {
+        self.acl
+            .as_ref()
+            .map(|list| list.iter().map(entry).collect())
+            .transpose()
+    }
+
     fn hash(self) -> anyhow::Result<Option<Vec<u8>>> {
         let decode = |digits: Option<String>| digits.map_or(Ok(NULL_HASH.to_vec()), hex::decode);
         Ok(self.sha256.map(decode).transpose()?)
@@ -70,9 +82,21 @@ pub(crate) async fn read_past_values(
             }
             let HashedEvent {
                 path,
+                kind,
                 after,
                 before,
             } = serde_json::from_str(&event.data).context("invalid change event")?;
+            match (
+                kind,
+                before.as_ref().map(HashedValue::acl).transpose()?.flatten(),
+                after.acl()?,
+            ) {
+                (Kind::Set, ..) => {}
+                (Kind::Acl, Some(old), Some(new)) => [old, new]
+                    .into_iter()
+                    .for_each(|acl| nodes.observe_acl(&path, acl, false)),
+                _ => nodes.forget_acl(&path),
+            }
             if let Some(hash) = before.map(HashedValue::hash).transpose()?.flatten() {
                 nodes.observe_replicated(&path, &hash);
                 nodes.observe_later(&path, &hash);
@@ -82,5 +106,6 @@ pub(crate) async fn read_past_values(
             }
         }
     }
+    nodes.complete_acls();
     Ok(())
 }

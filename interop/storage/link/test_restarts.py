@@ -38,6 +38,32 @@ def test_a_restarted_link_keeps_what_other_clients_have_written(folder):
     pair.end()
 
 
+def test_a_link_keeps_an_acl_that_another_client_has_set(folder):
+    pair = Pair(folder)
+    foreign, own = ("running", "before-start", "both-stopped"), ("own-running", "own-stopped")
+    first, last, local = ([(31, "world", "anyone"), (1, "ip", f"10.0.0.{n}")] for n in (1, 2, 3))
+    for name in foreign + own:
+        pair.carry(name)
+        pair.here.call(wire.SET_ACL, wire.set_acl(f"/app/{name}", first))
+    pair.carry("first")
+    pair.there.call(wire.SET_ACL, wire.set_acl("/copy/running", local))
+    for name in ("running", "own-running"):
+        pair.here.call(wire.SET_ACL, wire.set_acl(f"/app/{name}", last))
+    pair.carry("past-the-conflict")
+    pair.link.stop()
+    for name in ("before-start", "both-stopped"):
+        pair.there.call(wire.SET_ACL, wire.set_acl(f"/copy/{name}", local))
+    for name in ("both-stopped", "own-stopped"):
+        pair.here.call(wire.SET_ACL, wire.set_acl(f"/app/{name}", last))
+    pair.link.start()
+    pair.carry("restarted")
+    pair.here.call(wire.SET_ACL, wire.set_acl("/app/before-start", last))
+    pair.carry("end")
+    found = {name: pair.there.call(wire.GET_ACL, wire.buffer(f"/copy/{name}")).acl() for name in foreign + own}
+    assert found == dict.fromkeys(foreign, local) | dict.fromkeys(own, last)
+    pair.end()
+
+
 @pytest.mark.parametrize("successor", ["promote", "restart"])
 def test_a_killed_link_leaves_its_counters_and_no_name_passes_for_one(folder, successor):
     pair = Pair(folder)

@@ -219,6 +219,8 @@ impl Batch {
 pub(crate) struct WrittenVersions {
     hasher: RandomState,
     all: HashMap<u64, Expected>,
+    /// The versions of their ACLs, unless 0.
+    acls: HashMap<u64, i32>,
     /// The paths that are [`Expected::Foreign`], also those that only an earlier instance has seen.
     pub(super) kept: KeptNodes,
 }
@@ -227,6 +229,19 @@ impl WrittenVersions {
     /// Returns the version that a node has unless another client has written to it.
     pub(crate) fn of(&self, path: &str) -> Option<Expected> {
         self.all.get(&self.hasher.hash_one(path)).copied()
+    }
+
+    /// Whether a node's ACL at `version` is as it was created, or as the link has written or found it.
+    pub(crate) fn is_own_acl(&self, path: &str, version: i32) -> bool {
+        version == 0 || self.acls.get(&self.hasher.hash_one(path)) == Some(&version)
+    }
+
+    pub(crate) fn record_acl(&mut self, path: &str, version: i32) {
+        let key = self.hasher.hash_one(path);
+        match version {
+            0 => self.acls.remove(&key),
+            _ => self.acls.insert(key, version),
+        };
     }
 
     /// Makes room for `nodes` in total. Growing in steps would need twice the memory.
@@ -267,7 +282,10 @@ impl WrittenVersions {
                         *version = zooid_proto::version::next(*version);
                     }
                 }
-                Action::Delete => write.version = self.all.remove(&key),
+                Action::Delete => {
+                    write.version = self.all.remove(&key);
+                    self.acls.remove(&key);
+                }
                 Action::Acl(..) => {}
             }
         }

@@ -273,6 +273,7 @@ impl Target {
             let Some(node) = tree.nodes.mark_present(&found.path) else {
                 return differences.push(Difference::at(&found, DifferenceKind::Extra));
             };
+            self.versions.record_acl(&found.path, found.stat.aversion);
             let before = differences.len();
             differences.extend(content_differences(node.data, node.acl, &found, roots));
             // `split_by_owner` still needs the old version of a node that differs.

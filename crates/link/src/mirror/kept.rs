@@ -52,7 +52,20 @@ struct SourceContent {
 
 /// The replicas whose originals have changed since the checkpoint, so that only the source's past can vouch for them.
 #[derive(Debug, Default)]
-pub struct UnverifiedNodes(HashMap<String, UnverifiedNode>);
+pub struct UnverifiedNodes {
+    data: HashMap<String, UnverifiedNode>,
+    acls: HashMap<String, UnverifiedAcl>,
+}
+
+/// An ACL that was changed in the target, and differs from the source's present one.
+#[derive(Debug)]
+struct UnverifiedAcl {
+    hash: u64,
+    /// The source's values that the link may have written.
+    candidates: Vec<Vec<Acl<'static>>>,
+    /// Whether they include the value at the checkpoint.
+    is_complete: bool,
+}
 
 #[derive(Debug)]
 struct UnverifiedNode {
@@ -74,29 +87,51 @@ impl TargetData {
 impl UnverifiedNodes {
     /// Whether no further value of the source can change the result.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.data.is_empty() && self.acls.is_empty()
     }
 
     /// Takes the SHA-256 of a value that a node had at or before the checkpoint. The last one counts.
     pub fn observe_replicated(&mut self, path: &str, hash: &[u8]) {
-        if let (Some(node), Some(hash)) = (self.0.get_mut(path), hash.first_chunk()) {
+        if let (Some(node), Some(hash)) = (self.data.get_mut(path), hash.first_chunk()) {
             node.differs = Some(!node.data.equals(*hash));
         }
     }
 
+    /// Takes an ACL that a node has had. `is_replicated` says that the checkpoint covers it.
+    pub fn observe_acl(&mut self, path: &str, acl: Vec<Acl<'static>>, is_replicated: bool) {
+        if let Some(node) = self.acls.get_mut(path) {
+            node.is_complete |= is_replicated;
+            if !node.candidates.contains(&acl) {
+                node.candidates.push(acl);
+            }
+        }
+    }
+
+    /// Takes a change that hides which ACL a node had before.
+    pub(crate) fn forget_acl(&mut self, path: &str) {
+        self.acls.remove(path);
+    }
+
+    /// Notes that all changes of ACLs since the checkpoint were observed, with the values that they replaced.
+    pub(crate) fn complete_acls(&mut self) {
+        self.acls
+            .values_mut()
+            .for_each(|node| node.is_complete = true);
+    }
+
     /// Takes a deletion at or before the checkpoint, which voids the node's earlier values.
     pub fn observe_deleted(&mut self, path: &str) {
-        if let Some(node) = self.0.get_mut(path) {
+        if let Some(node) = self.data.get_mut(path) {
             node.differs = None;
         }
     }
 
     /// Takes the SHA-256 of a value that a node has had at or after the checkpoint. Replacing an equal one loses nothing.
     pub fn observe_later(&mut self, path: &str, hash: &[u8]) {
-        if let (Some(node), Some(hash)) = (self.0.get(path), hash.first_chunk())
+        if let (Some(node), Some(hash)) = (self.data.get(path), hash.first_chunk())
             && node.data.equals(*hash)
         {
-            self.0.remove(path);
+            self.data.remove(path);
         }
     }
 }
@@ -166,7 +201,7 @@ impl Target {
                     && replicated.is_none()
                     && let Some(path) = self.options.map.from(&found.path)
                 {
-                    unverified.0.insert(
+                    unverified.data.insert(
                         path,
                         UnverifiedNode {
                             data,
@@ -177,10 +212,27 @@ impl Target {
                 if let Some(source) = source {
                     self.versions
                         .record(&found.path, Some(Expected::Version(found.stat.version)));
-                    if self.unverified.has_earlier_conflicts
-                        && source.acl != self.acl_hash(&found.acl)
-                    {
+                    self.versions.record_acl(&found.path, found.stat.aversion);
+                    let (may_be_old, is_changed) = (
+                        self.unverified.has_earlier_conflicts,
+                        found.stat.aversion != 0,
+                    );
+                    let hash = (may_be_old || is_changed).then(|| self.acl_hash(&found.acl));
+                    let Some(hash) = hash.filter(|hash| *hash != source.acl) else {
+                        return;
+                    };
+                    if may_be_old {
                         self.unverified.suspects.insert(key);
+                    }
+                    if is_changed && let Some(path) = self.options.map.from(&found.path) {
+                        unverified.acls.insert(
+                            path,
+                            UnverifiedAcl {
+                                hash,
+                                candidates: Vec::new(),
+                                is_complete: false,
+                            },
+                        );
                     }
                 }
             });
@@ -204,11 +256,24 @@ impl Target {
     /// Those of [`Target::apply`].
     pub async fn keep_differing(&mut self, nodes: UnverifiedNodes) -> anyhow::Result<()> {
         let differing = nodes
-            .0
+            .data
             .iter()
             .filter(|(_, node)| node.differs == Some(true));
         for path in differing.filter_map(|(path, _)| self.options.map.to(path)) {
             self.versions.record(&path, Some(Expected::Foreign));
+        }
+        for (path, node) in nodes.acls.into_iter().filter(|(_, node)| node.is_complete) {
+            let Some(path) = self.options.map.to(&path) else {
+                continue;
+            };
+            let mut replicas = node
+                .candidates
+                .into_iter()
+                .map(|acl| self.options.acls.of(&path, acl));
+            if replicas.all(|acl| acl.is_ok_and(|acl| self.acl_hash(&acl) != node.hash)) {
+                // The source's next change of this ACL is a conflict.
+                self.versions.record_acl(&path, 0);
+            }
         }
         let nodes = self.versions.kept.hashes.len();
         if nodes > 0 {

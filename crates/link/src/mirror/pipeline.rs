@@ -400,8 +400,17 @@ impl Target {
                 .of(path)
                 .filter(|it| target_wins && (self.replay_until == 0 || *it == Expected::Foreign));
             let error = match self.client.get_acl(path).await {
-                Ok((current, _)) if current == acl => return Ok(()),
-                Ok((_, stat)) if expected.is_some_and(|it| !it.matches(stat.version)) => {
+                Ok((current, stat)) if current == acl => {
+                    self.versions.record_acl(path, stat.aversion);
+                    return Ok(());
+                }
+                Ok((_, stat))
+                    if expected.is_some_and(|it| {
+                        !it.matches(stat.version)
+                            || step == AclStep::Standalone
+                                && !self.versions.is_own_acl(path, stat.aversion)
+                    }) =>
+                {
                     self.conflict(last, ConflictKind::Changed, path, false);
                     self.versions.record(path, Some(Expected::Foreign));
                     return Ok(());
@@ -423,7 +432,10 @@ impl Target {
                         false => &self.client,
                     };
                     match client.set_acl(path, acl, Some(stat.aversion)).await {
-                        Ok(_) => return Ok(()),
+                        Ok(stat) => {
+                            self.versions.record_acl(path, stat.aversion);
+                            return Ok(());
+                        }
                         Err(error) if is_optional && error.code() == Some(ErrorCode::NoAuth) => {
                             tracing::warn!(
                                 ?path,
@@ -461,7 +473,9 @@ impl Target {
 fn rejection(path: &str, code: Option<ErrorCode>, reason: &str) -> anyhow::Error {
     let advice = match code {
         Some(ErrorCode::NoAuth) => "; log in there as a user who may, with --auth or --sasl",
-        Some(ErrorCode::InvalidAcl) => "; replace or map its ACL with --acl",
+        Some(ErrorCode::InvalidAcl) => {
+            "; create its users in the target, or replace or map its ACL with --acl"
+        }
         _ => "",
     };
     anyhow::anyhow!("the target rejects the change to {path}: {reason}{advice}")

@@ -131,6 +131,10 @@ pub struct Content {
 pub struct PreviousNode {
     /// Its stat.
     pub stat: Stat,
+    /// Its ACL, for an `acl` change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub acl: Option<Vec<AclEntry>>,
     /// Its data.
     #[serde(flatten)]
     pub content: Content,

@@ -62,6 +62,8 @@ pub(super) struct PreviousNodeState {
     pub(super) data: Option<Box<[u8]>>,
     /// Set if `data` was left out because of [`MAX_BEFORE_BYTES`].
     pub(super) is_data_omitted: bool,
+    /// Set if the change replaced it.
+    pub(super) acl: Option<Vec<Acl<'static>>>,
 }
 
 pub(super) struct AclIndex {
@@ -210,14 +212,18 @@ impl AclIndex {
     }
 
     fn change(&self, part: usize, kind: ChangeKind, path: &str, budget: &mut usize) -> Change {
-        let node = self.tree.as_ref().and_then(|tree| tree.get(path));
-        let before = node.map(|node| {
+        let node = self
+            .tree
+            .as_ref()
+            .and_then(|tree| Some((tree, tree.get(path)?)));
+        let before = node.map(|(tree, node)| {
             let left = budget.checked_sub(node.data().map_or(0, json_bytes));
             *budget = left.unwrap_or(*budget);
             Box::new(PreviousNodeState {
                 stat: node.stat(),
                 data: left.and(node.data()).map(Into::into),
                 is_data_omitted: left.is_none(),
+                acl: (kind == ChangeKind::Acl).then(|| tree.acl(node.acl()).to_vec()),
             })
         });
         let (mut node, mut ancestors) = (None, Vec::<(usize, RestrictedAcl)>::new());

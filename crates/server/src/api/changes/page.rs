@@ -265,6 +265,9 @@ fn event(
     }
     if let Some(before) = &change.before {
         stat(to.raw(",\"before\":{\"stat\":"), &before.stat);
+        if let Some(acl) = &before.acl {
+            list(to.raw(",\"acl\":"), acl, disclosure);
+        }
         if !before.is_data_omitted {
             content(to, before.data.as_deref(), data);
         } else if data != DataMode::None {
