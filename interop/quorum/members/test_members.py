@@ -155,7 +155,7 @@ def test_refusals_and_dry_runs_change_nothing(deploy):
     d, down = start(deploy, "degraded", spares=1)
     before, up, new = membership(d), d.leader(), d.hosts[4]
     refused(d, f"start or remove server.{down.sid} first", "member", "remove", up.sid)
-    refused(d, "server.9 is not a member", "member", "remove", 9)
+    refused(d, "server.9 is not a member", "member", "replace", 9)
     refused(d, "already used by server.2", "member", "add", d.hosts[2].ip)
     d.zooid("member", "remove", down.sid, "--dry-run")
     d.zooid("member", "add", "zk4", "--dry-run")

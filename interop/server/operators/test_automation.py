@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.plugin import on, zooid_only
+from harness.server import Server
 
 from .test_administrators import fails
 from .test_limits import DEFAULTS, DefaultEnsemble, prepare, says, succeeds
@@ -62,7 +63,10 @@ def test_a_repeated_command_changes_nothing(ensemble):
     assert {command: [changed(command), changed(command)] for command in commands} == {command: [True, False] for command in commands}
     assert not changed(f"reload --config {member.config}")
     assert json.loads(zooid("tls", "check", "--json", "tls/ca.pem").stdout)["certificates"][0]["days_left"] > 0
-    says(fails("tls", "init", "--member", "zk1,10.0.0.2"), "already exists")
+    for different in (["zk1,10.0.0.2"], ["zk1,10.0.0.1", "--days", "5"], ["zk1,10.0.0.1", "--rsa"]):
+        says(fails("tls", "init", "--member", *different), "already exists")
+    assert changed(f"admin add bob --config {member.config}")
+    says(fails("admin", "add", "bob", "--for", "1h", "--config", member.config), "another expiry")
     says(fails("admin", "add", "alice", "--config", member.config), "cannot create alice.token")
     assert changed(f"user add app --password-file one --config {member.config}")
     says(fails("user", "add", "app", "--password-file", "two", "--config", member.config), "exists with another password")
@@ -80,3 +84,13 @@ def test_history_needs_only_the_client_addresses(ensemble):
         says(zooid("log", "/found", "--context", "prod").stdout, "/found")
         says(zooid("changes", "--from", "state", "--prefix", "/found", "--no-follow", "--context", "prod").stdout, "/found")
         says(fails("log", "--server", silent), f"is unknown ({silent}: ")
+
+
+@zooid_only
+def test_a_standalone_server_reports_its_http_port(folder):
+    server = Server(f"{folder}/server")
+    server.admin = True
+    with server:
+        server.client().create("/found", b"here")
+        says(zooid("log", "/found", "--server", server.connect_string).stdout, "/found")
+        assert [changed(f"backup --backup saved --server {server.connect_string}") for _ in range(2)] == [True, False]

@@ -25,6 +25,9 @@ use crate::terminal::text::{self, ColumnAlignment, table};
 ///
 /// On a member's host, the server's user and root are already administrators, with --config or --data-dir. Create the
 /// first credential there.
+/// How far the clock of an ensemble may be ahead.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
+
 #[derive(Args)]
 #[command(after_help = "Example:\n  zooid admin add alice --config zoo.cfg")]
 pub(crate) struct AdminCommandArgs {
@@ -170,8 +173,21 @@ fn create(
     if let Some(secret) = fs::read_to_string(path)
         .ok()
         .and_then(|text| text.trim().parse().ok())
-        && admin.run(async |admin| accounts::has_secret(admin, name, &secret).await)?
+        && let Some(existing) =
+            admin.run(async |admin| accounts::find(admin, name, &secret).await)?
     {
+        // A repetition comes later, so it may ask for a later end.
+        let latest = duration
+            .map(|it| Timestamp::now().saturating_add(it + CLOCK_TOLERANCE))
+            .transpose()?;
+        let is_as_asked = match (existing.expires_ms, latest) {
+            (Some(end), Some(latest)) => end <= latest.as_millisecond(),
+            (end, latest) => end.is_none() && latest.is_none(),
+        };
+        anyhow::ensure!(
+            is_as_asked,
+            "the administrator {name} exists with another expiry: revoke it first with `zooid admin remove {name}`"
+        );
         let (servers, _) = admin.run(accounts::connect_string)?;
         let text = format!(
             "Nothing to do: {} has the secret of the administrator {name}.\n",

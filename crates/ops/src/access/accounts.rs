@@ -51,18 +51,20 @@ pub async fn create(
     admin.store(name, secret, duration).await
 }
 
-/// Whether `secret` is a valid credential of the administrator `name`.
+/// Returns the valid credential of the administrator `name` that has `secret`.
 ///
 /// # Errors
 /// The ensemble has no quorum, without which the answer may be outdated.
-pub async fn has_secret(
+pub async fn find(
     admin: &Administrator,
     name: &str,
     secret: &AdminSecret,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Option<ListedCredential>> {
     admin.session().await?;
     let (all, hash) = (list(admin).await?.0, hash(secret));
-    Ok(all.iter().any(|one| one.name == name && one.hash == hash))
+    Ok(all
+        .into_iter()
+        .find(|one| one.name == name && one.hash == hash))
 }
 
 /// Checks the name of a new administrator.

@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail};
 use zooid_backup::{Archive, StoredCheckpoint, TimelineCheckpoint};
 use zooid_client::Tls;
 use zooid_http::client::{Request, Response};
+use zooid_model::api::INSTANCE_HEADER;
 use zooid_model::id::{HexId, parse_id};
 use zooid_node::Settings;
 use zooid_node::recover::{Recovery, RecoveryError};
@@ -35,7 +36,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn back_up(
     archive: &Archive,
     server: Server<'_>,
-    admin_port: u16,
+    (admin_port, instance): (u16, Option<&str>),
     auth: Option<&(String, Vec<u8>)>,
 ) -> anyhow::Result<CreatedBackup> {
     let client_address = server.single_address()?;
@@ -51,6 +52,19 @@ pub(super) async fn back_up(
     if authorization.contains(char::is_control) {
         bail!("--auth has a control character: expected SCHEME:ID");
     }
+    if let Some(instance) = instance {
+        // Behind a port mapping, another server may own the reported port.
+        let tls = server.tls.map(|tls| tls.filter(&address));
+        let response = Request::get(&address, "/livez", IO_TIMEOUT)
+            .tls(tls)
+            .send()
+            .await;
+        if response.is_ok_and(|it| it.header(INSTANCE_HEADER) != Some(instance)) {
+            bail!(
+                "{client_address} reports the HTTP address {address}, where another server answers: pass --admin-port"
+            );
+        }
+    }
     // A snapshot contains secrets.
     let dir = tempfile::Builder::new()
         .prefix("zooid-backup-")
@@ -62,6 +76,15 @@ pub(super) async fn back_up(
     let (snapshot, time_ms) = loop {
         let time_ms = now_ms();
         let response = request(&address, server.tls, &authorization).await?;
+        if response.status == 429 {
+            anyhow::ensure!(
+                attempt < MAX_ATTEMPTS,
+                "{address} rejected the snapshot request with status 429; it is rate-limited: wait, or lower admin.rateLimiterIntervalInMS"
+            );
+            attempt += 1;
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            continue;
+        }
         let saved = save(response, dir.path()).await;
         let mut snapshot =
             saved.with_context(|| format!("cannot download the snapshot from {address}"))?;
@@ -145,13 +168,12 @@ async fn request(
     };
     let status = response.status.as_u16();
     let advice = match status {
-        200 => return Ok(response),
+        200 | 429 => return Ok(response),
         401 | 403 => {
             "it requires all permissions on /, and on a secured ensemble its ACL must name the user: pass \
              --admin-file, or use --auth digest:USER:PASSWORD"
         }
         404 => "Apache ZooKeeper has this command from 3.9 on: use --data-dir",
-        429 => "it is rate-limited: wait, or lower admin.rateLimiterIntervalInMS",
         503 => "the command is disabled: set admin.snapshot.enabled=true",
         _ => "see its log",
     };

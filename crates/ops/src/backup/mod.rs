@@ -77,6 +77,8 @@ pub enum Source<'a> {
         server: Server<'a>,
         /// Its `admin.serverPort`.
         admin_port: u16,
+        /// The process that must answer there, if the server has reported the port.
+        instance: Option<&'a str>,
         /// A scheme and credential with all permissions on `/`. Without one, the server checks the
         /// client's IP address.
         auth: Option<&'a (String, Vec<u8>)>,
@@ -141,8 +143,9 @@ pub async fn create(
         Source::Download {
             server,
             admin_port,
+            instance,
             auth,
-        } => download::back_up(archive, server, admin_port, auth).await?,
+        } => download::back_up(archive, server, (admin_port, instance), auth).await?,
     };
     if created.error.is_some() {
         return Ok(created);

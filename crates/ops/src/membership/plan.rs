@@ -179,18 +179,16 @@ impl Facts {
             return None;
         }
         // Members forget a removal when they restart, but IDs are assigned in ascending order.
-        let has_left = |id: &i64| {
-            !members.contains_key(id)
-                && !self.invited.contains_key(id)
-                && (self.removed.contains(id) || (1..*newest).contains(id))
-        };
+        let is_absent = |id: &i64| !members.contains_key(id) && !self.invited.contains_key(id);
+        let has_left =
+            |id: &i64| is_absent(id) && (self.removed.contains(id) || (1..*newest).contains(id));
         let live_at = |address: &str| {
             members.values().find(|it| {
                 self.live.contains(&it.id) && at_address(it, address).is_ok_and(|new| new == **it)
             })
         };
         let member = match change {
-            Change::Remove(id) if has_left(id) => {
+            Change::Remove(id) if is_absent(id) => {
                 return Some(format!("server.{id} is not a member"));
             }
             Change::ReplaceHost(id, address) if has_left(id) => live_at(address)?,

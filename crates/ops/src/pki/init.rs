@@ -67,7 +67,7 @@ pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
         }
     }
     let is_repeatable = !request.renew && request.ensemble.is_none();
-    holders.retain(|holder| !(is_repeatable && is_issued(&directory, holder)));
+    holders.retain(|holder| !(is_repeatable && is_issued(&directory, holder, request)));
     let files: Vec<String> = holders.iter().map(|holder| file_name(holder)).collect();
     check_conflicts(&directory, &files, request.renew)?;
     let member = |holder| MemberKeyFile {
@@ -106,13 +106,30 @@ pub fn init(request: &InitOptions) -> Result<GeneratedFiles> {
     })
 }
 
-/// Whether the directory has both files of a valid certificate with exactly the holder's names.
-fn is_issued(directory: &PrivateDirectory, holder: &CertificateSubject) -> bool {
+/// Whether the directory has both files of a valid certificate with exactly the holder's names, and the requested key and lifetime.
+fn is_issued(
+    directory: &PrivateDirectory,
+    holder: &CertificateSubject,
+    request: &InitOptions,
+) -> bool {
     let file = file_name(holder);
-    let pem = directory.read(&format!("{file}.pem")).ok().flatten();
-    let Some(about) = pem.and_then(|pem| summary_of(pem.as_bytes())) else {
+    let read = |name: &str| directory.read(name).ok().flatten().unwrap_or_default();
+    let pem = read(&format!("{file}.pem"));
+    let (Some(about), Ok(key)) = (summary_of(pem.as_bytes()), rcgen::KeyPair::from_pem(&pem))
+    else {
         return false;
     };
+    let days = about
+        .until
+        .duration_since(about.from)
+        .unwrap_or_default()
+        .as_secs()
+        / 86_400;
+    let ends_with_ca =
+        summary_of(read("ca.pem").as_bytes()).is_some_and(|ca| ca.until == about.until);
+    let is_as_requested = (key.algorithm() == &rcgen::PKCS_RSA_SHA256)
+        == (request.key_kind == KeyKind::Rsa)
+        && (days == u64::from(request.days) || ends_with_ca && days < u64::from(request.days));
     let lowercase =
         |names: &[String]| BTreeSet::from_iter(names.iter().map(|it| it.to_ascii_lowercase()));
     let has_names = match holder {
@@ -121,7 +138,10 @@ fn is_issued(directory: &PrivateDirectory, holder: &CertificateSubject) -> bool 
             about.names.is_empty() && about.subject == format!("CN={name}")
         }
     };
-    has_names && about.until > SystemTime::now() && directory.has(&format!("{file}.p12"))
+    has_names
+        && is_as_requested
+        && about.until > SystemTime::now()
+        && directory.has(&format!("{file}.p12"))
 }
 
 /// Rejects a renewal in the wrong directory, whose certificates would come from a CA that no member trusts.

@@ -153,13 +153,13 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
             .map(|it| it.membership.lock().removed.clone());
         own.removed = removed.unwrap_or_default();
         own.settings = settings(server, is_administrator);
-        let port = u16::try_from(config.admin.port)
-            .ok()
-            .filter(|port| config.admin.enabled && *port > 0);
-        own.http_port = port.filter(|_| config.admin.https != AdminHttps::Only);
-        own.https_port = port.filter(|_| config.admin.https != AdminHttps::None);
-        own.instance = instance_id().to_owned();
     }
+    let port = u16::try_from(config.admin.port)
+        .ok()
+        .filter(|port| config.admin.enabled && *port > 0);
+    own.http_port = port.filter(|_| config.admin.https != AdminHttps::Only);
+    own.https_port = port.filter(|_| config.admin.https != AdminHttps::None);
+    own.instance = instance_id().to_owned();
     own
 }
 

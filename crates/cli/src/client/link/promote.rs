@@ -50,16 +50,28 @@ pub(super) fn run(args: &PromoteArgs) -> anyhow::Result<ExitCode> {
             "zooid: warning: the link could not read {count} of the source's subtrees, which are missing here"
         ));
     }
-    let details = json!({"last_change": timestamp(promotion.link.state.time), "unreadable": promotion.link.problems.unreadable});
+    let state = &promotion.link.state;
+    if state.is_syncing() {
+        print_error(
+            "zooid: warning: the link did not complete its full sync, so nodes are missing here",
+        );
+    }
+    let last_change = (state.time > 0).then(|| timestamp(state.time));
+    let missing = match &last_change {
+        Some(time) => format!(
+            "The last replicated change was made at {time}. Later writes to the source are missing here.\n"
+        ),
+        None => String::new(),
+    };
+    let details =
+        json!({"last_change": last_change, "unreadable": promotion.link.problems.unreadable});
     args.format.print(
         !promotion.is_repeated,
         details,
         &format!(
             "The target accepts writes: restart the clients with the address {}.\n\
-         The last replicated change was made at {}. Later writes to the source are missing here.\n\
-         The source is not fenced. If it returns, keep clients away from it.\n",
+         {missing}The source is not fenced. If it returns, keep clients away from it.\n",
             connection.servers,
-            timestamp(promotion.link.state.time)
         ),
     )?;
     Ok(ExitCode::SUCCESS)

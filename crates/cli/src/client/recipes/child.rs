@@ -103,7 +103,10 @@ impl<'a> HeldResource<'a> {
     fn name(&self) -> String {
         match self.kind {
             HeldResourceKind::Hold(hold) => {
-                let path = hold.path().rsplit_once('/').map_or("", |(parent, _)| parent);
+                let path = hold
+                    .path()
+                    .rsplit_once('/')
+                    .map_or("", |(parent, _)| parent);
                 if path.is_empty() { "/" } else { path }.to_owned()
             }
             HeldResourceKind::Item(item) => item.path(),

@@ -43,13 +43,16 @@ impl ChangeOptions {
         self.admin.run(async |admin| {
             let plan = RulePlan::new(admin, request).await?;
             let report = plan_json(&plan);
-            let print_report = |outcome| {
+            let has_changes = !plan.changes.is_empty();
+            let print_report = |outcome: Option<_>| {
+                let changed = has_changes && outcome.is_some();
                 let mut object = report;
                 if let (Value::Object(all), Value::Object(result)) =
                     (&mut object, update_json(outcome))
                 {
                     all.extend(result);
                 }
+                object["changed"] = changed.into();
                 print_json(&object)
             };
             if !self.json {

@@ -228,7 +228,7 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         let serving = executor::block_on(first_serving(&own.servers, own.security.tls.as_ref()))?;
         connection = serving.is_ok().then_some(own);
     }
-    let mut admin_port = args.admin_port;
+    let mut own = None;
     if data_dir.is_none()
         && let Some(connection) = &mut connection
         && (connection.servers.contains(',') || zooid_client::internal::is_srv(&connection.servers))
@@ -237,7 +237,7 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
             &connection.servers,
             connection.security.tls.as_ref(),
         ))??;
-        admin_port = admin_port.or(member.own.and_then(|own| own.http_port));
+        own = member.own;
         connection.servers = member.sample.address;
     } else if let (
         None,
@@ -245,12 +245,16 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         Some(Connection {
             servers, security, ..
         }),
-    ) = (data_dir, admin_port, &connection)
+    ) = (data_dir, args.admin_port, &connection)
     {
         // A download needs no client port, so its failure is no error here.
         let member = executor::block_on(first_serving(servers, security.tls.as_ref()))?;
-        admin_port = member.ok().and_then(|it| it.own?.http_port);
+        own = member.ok().and_then(|it| it.own);
     }
+    let own = own.as_ref().filter(|_| args.admin_port.is_none());
+    let admin_port = args
+        .admin_port
+        .or(own.and_then(|it| it.http_port.or(it.https_port)));
     let server = connection.as_ref().map(|connection| Server {
         address: &connection.servers,
         tls: connection.security.tls.as_ref(),
@@ -270,6 +274,7 @@ fn create(args: &CreateArgs) -> anyhow::Result<ExitCode> {
         (None, Some(server), auth @ ([] | [_])) => Source::Download {
             server,
             admin_port: admin_port.unwrap_or(zooid_proto::defaults::HTTP_PORT),
+            instance: own.map(|it| &*it.instance).filter(|it| !it.is_empty()),
             auth: auth.first(),
         },
         _ => bail!("a snapshot request takes one credential, with all permissions on /"),
