@@ -10,11 +10,11 @@ use zooid_backup::{
 };
 use zooid_config::BackupConfig;
 use zooid_node::with_verified_boundaries;
-use zooid_proto::zxid::counter;
+use zooid_store::continuity::oldest_continued_snapshot;
 use zooid_store::layout::ZxidFile;
 use zooid_store::log_reader::LogReader;
 use zooid_store::snapshot::{SnapshotMeta, SnapshotSink, passes_precheck, read_any, read_file};
-use zooid_store::tail::{LogRangeItem, LogRangeReader};
+use zooid_store::tail::LogRangeReader;
 use zooid_store::{DataDirs, OsFileSystem, StoreError};
 
 use crate::budget::ReplayBudget;
@@ -214,20 +214,7 @@ impl Storage {
 
     /// Returns the zxid of the oldest local snapshot after which no snapshot replaces part of the log.
     pub fn oldest_local_snapshot(&self) -> Result<Option<i64>, StoreError> {
-        let Some(dirs) = self.dirs() else {
-            return Ok(None);
-        };
-        let mut oldest = None;
-        for file in dirs.snapshots(&OsFileSystem)? {
-            // A snapshot that the leader sent stands in for transactions that this server never logged.
-            if let Some(newer) = oldest
-                && !is_logged(dirs, file.zxid, newer)?
-            {
-                break;
-            }
-            oldest = Some(file.zxid);
-        }
-        Ok(oldest)
+        self.dirs().map_or(Ok(None), oldest_continued_snapshot)
     }
 
     /// Returns each segment's preceding zxid and first time, in log order, going back at least to `time_ms`.
@@ -282,27 +269,6 @@ fn stored_snapshots(backup: &Backup) -> impl Iterator<Item = Snapshot> {
             stored.clone(),
         ))
     })
-}
-
-/// Returns whether the log continues the snapshot at `older`, and has the last transaction of that at `newer`.
-fn is_logged(dirs: &DataDirs, older: i64, newer: i64) -> Result<bool, StoreError> {
-    let mut head = LogRangeReader::open(&OsFileSystem, dirs, older, newer)?;
-    if let Some(LogRangeItem::Gap { .. }) = head.next_found(&OsFileSystem)? {
-        return Ok(false);
-    }
-    // The initial zxid of an epoch does not name that transaction, so the log must lead up to it.
-    let after = if counter(newer) == 0 {
-        older
-    } else {
-        newer - 1
-    };
-    let mut tail = LogRangeReader::open(&OsFileSystem, dirs, after, newer)?;
-    while let Some(item) = tail.next_found(&OsFileSystem)? {
-        if matches!(item, LogRangeItem::Gap { .. }) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// Returns whether the directories show that the range `(after, upto]` has no transaction.

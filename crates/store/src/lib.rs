@@ -21,6 +21,7 @@
 
 mod atomic_file;
 pub mod compact;
+pub mod continuity;
 pub mod cut_entries;
 mod direct;
 mod durable;
