@@ -231,6 +231,19 @@ def test_unreachable_members_are_logged(ensemble: Ensemble) -> None:
 
 @zooid_only
 @on("zzz")
+def test_a_winner_behind_a_firewall_helps_to_elect_the_only_other_voter(ensemble: Ensemble) -> None:
+    network.firewall("tcp dport %d drop" % (QUORUM + 3))
+    first, _, third = ensemble.members
+    ensemble.end()
+    ensemble.initialize(first, third)
+    for member in (third, first):
+        start(member, ["127.0.0.1"] * 3)
+    eventually(lambda: (first.srvr().get("Mode"), third.srvr().get("Mode")) == ("leader", "follower"), "the lower ID leads")
+    network.firewall()
+
+
+@zooid_only
+@on("zzz")
 def test_unreachable_leader_is_logged(ensemble: Ensemble) -> None:
     network.firewall("tcp dport %d reject with tcp reset" % (QUORUM + 3))
     hosts = ["127.0.0.1"] * 3

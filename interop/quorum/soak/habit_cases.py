@@ -286,5 +286,5 @@ HABITS = {
     "staging-twice": Habit("staging is refreshed again after production replaced a host", partial(staging_is_refreshed, times=2)),
     "staging-reset": Habit("the same, with `zooid reset`", partial(staging_is_refreshed, times=2, uses_reset=True), applies_to_java=False),
     "firewall": Habit("the highest ID's quorum port is firewalled, the leader restarts", partial(quorum_port_is_firewalled, leader_returns=True)),
-    "firewall-down": Habit("the same, the leader stays down", partial(quorum_port_is_firewalled, leader_returns=False), is_limit=True),
+    "firewall-down": Habit("the same, the leader stays down", partial(quorum_port_is_firewalled, leader_returns=False)),
 }

@@ -18,7 +18,7 @@ impl Peer {
         let core = &mut self.core;
         let (own, elections) = (core.params.sid, &core.elections);
         let is_reached = |sid| {
-            sid != own && elections.is_connected(sid) && !elections.detector.is_suspected(sid)
+            sid == own || elections.is_connected(sid) && !elections.detector.is_suspected(sid)
         };
         if matches!(&self.state, State::Leading(leader) if leader.phase() == Phase::Discovery)
             && elections.is_quorum(is_reached)

@@ -55,7 +55,7 @@ pub(super) struct Context {
     pub(super) is_proposed_voter: bool,
     /// Set when this server, as leader, starts to shut down or yields leadership.
     pub(super) handing_over: bool,
-    /// Set while it yields only because it could not form a quorum. The others must then do without its help.
+    /// Set while it yields only because it could not form a quorum.
     pub(super) has_failed_to_lead: bool,
     /// Servers that asked for this server's vote, and when they last did.
     vote_requesters: BTreeMap<Sid, u64>,

@@ -46,8 +46,10 @@ pub(super) fn probe_frame(cx: &Context) -> Vec<u8> {
     cx.electorate.frame(vote, PeerState::Looking)
 }
 
-/// Whether the reachable voters form a quorum without this server.
-pub(super) fn others_form_quorum(cx: &Context) -> bool {
+/// Whether the reachable voters can elect another server.
+///
+/// A winner to which no quorum has connected completes their quorum, as long as one of them may have its whole history.
+pub(super) fn can_elect_another(cx: &Context) -> bool {
     // These voters would elect nobody, or an empty leader: they abstain, yield as well, or have no data.
     let needs_help = |sid: &Sid| {
         let ballot = cx.round.received.get(sid);
@@ -57,7 +59,16 @@ pub(super) fn others_form_quorum(cx: &Context) -> bool {
     let voters = cx.electorate.voters().iter().copied();
     let others =
         voters.filter(|sid| *sid != cx.sid && !cx.is_unreachable(*sid) && !needs_help(sid));
-    cx.electorate.is_quorum(&others.collect())
+    let mut quorum = BTreeSet::from_iter(others);
+    // A vote for this server dates from before it yielded.
+    let may_succeed = |sid: &Sid| {
+        let vote = cx.round.received.get(sid).map(|it| it.vote);
+        vote.is_none_or(|vote| vote.leader == cx.sid || is_eligible(&vote, cx))
+    };
+    if cx.has_failed_to_lead && quorum.iter().any(may_succeed) {
+        quorum.insert(cx.sid);
+    }
+    cx.electorate.is_quorum(&quorum)
 }
 
 /// Records a ballot from any round. Its sender will be notified of the endorsement.

@@ -540,7 +540,7 @@ impl FastLeaderElection {
     /// The whole ensemble may be shutting down. Without a quorum of other servers, no successor can
     /// be elected.
     fn end_hand_over_if_isolated(&self, step: &mut ElectionOutput) {
-        if self.is_looking() && !hand_over::others_form_quorum(&self.cx) {
+        if self.is_looking() && !hand_over::can_elect_another(&self.cx) {
             step.events.push(ElectionEvent::HandOverDone);
         }
     }
