@@ -500,6 +500,7 @@ impl Conn {
         self.pings_answered_bytes = self.pings_answered_bytes.saturating_sub(consumed);
         if frames > 0 {
             self.handle.count_received(frames, now);
+            self.run.end(&shared.stats.operations, self.handle.id);
             shared
                 .stats
                 .received(self.handle.id, frames, consumed as u64);

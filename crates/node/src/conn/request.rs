@@ -154,7 +154,6 @@ impl Conn {
             self.queued_reads += 1;
             received_ms = self.waits_since_ms.take().unwrap_or(received_ms);
         } else if let Some(weight) = self.sampler.next(batch.now.mono_ms) {
-            self.run.end(operations, self.handle.id);
             is_measured = self.sampled_write(shared, (op, body), weight, batch.now);
         }
         let request = Box::new(WriteRequest {
@@ -325,7 +324,6 @@ impl Conn {
             reply_bytes,
         );
         if let Some(weight) = self.sampler.next(batch.now.mono_ms) {
-            self.run.end(operations, self.handle.id);
             let read = SampledRead {
                 op,
                 body,

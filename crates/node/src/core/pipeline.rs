@@ -192,6 +192,7 @@ impl Pipeline {
     /// Records the metrics and logs the warnings of a batch. The caller must hold no lock.
     pub(super) fn end_batch(&mut self) {
         self.applied_ms.flush(&self.shared.ensemble.applied_ms);
+        self.replies.end(&self.shared.stats.operations, 0);
         self.slow.flush();
         self.queued_reads.flush_warnings(&self.shared);
         if !self.expired.is_empty() {

@@ -91,7 +91,7 @@ impl OperationMetrics {
 }
 
 /// Accumulates consecutive requests or replies of one operation, to update the shared counters less
-/// often. It is flushed no later than the next sampled request.
+/// often. It is flushed at the end of each batch.
 #[derive(Debug)]
 pub(crate) struct TrafficAccumulator {
     op: OpCode,

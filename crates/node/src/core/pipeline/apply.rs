@@ -82,7 +82,6 @@ impl Pipeline {
             self.applied_ms.add(&self.shared.ensemble.applied_ms, ms);
         }
         if let Some(weight) = self.sampler.next(self.wall_ms) {
-            self.replies.end(&self.shared.stats.operations, 0);
             let namespaces = &self.shared.stats.namespaces;
             namespaces.applied(&entry.txn, applied.err, weight);
         }
