@@ -15,7 +15,6 @@ use zooid_proto::{Jute as _, Reader};
 
 use crate::acl::{self, is_public};
 use crate::path::{absolute, ancestors, is_within, relative};
-use crate::tracker::OperationError;
 
 type Entries = Vec<Acl<'static>>;
 
@@ -61,19 +60,7 @@ impl Rules {
         }
     }
 
-    /// Reads the rules of a source, for which unknown rules must not pass for none.
-    pub(crate) async fn read_source(client: &Client) -> Result<Rules, OperationError> {
-        match Rules::fetch(client).await {
-            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
-                Err(OperationError::Precondition(format!(
-                    "the server denies {RULE_LIST} to this user, so a copy could lose its subtree ACL. Upgrade the server, or log in as an administrator"
-                )))
-            }
-            rules => Ok(rules?.unwrap_or_default()),
-        }
-    }
-
-    async fn fetch(client: &Client) -> Result<Option<Rules>, Error> {
+    pub(crate) async fn fetch(client: &Client) -> Result<Option<Rules>, Error> {
         // A follower may not yet have applied a rule that was just set.
         client.sync("/").await?;
         let data = get_virtual_node(&expecting_denial(client), RULE_LIST).await?;

@@ -63,7 +63,7 @@ impl Source {
     /// Makes the entries of a live source carry the subtree ACLs that `client` can read.
     pub(crate) async fn read_rules(&mut self, client: &Client) -> Result<(), OperationError> {
         if let SourceKind::Live { root, rules, .. } = &mut self.0 {
-            let all = Rules::read_source(client).await?;
+            let all = read_source_rules(client).await?;
             *rules = all.mapped(&server_path(client, root), "/");
         }
         Ok(())
@@ -125,5 +125,18 @@ impl Source {
                 Item::Unreadable(path)
             }
         }))
+    }
+}
+
+/// Reads the rules of a source, for which unknown rules must not pass for none.
+pub(crate) async fn read_source_rules(client: &Client) -> Result<Rules, OperationError> {
+    match Rules::fetch(client).await {
+        Err(error) if error.code() == Some(zooid_client::ErrorCode::NoAuth) => {
+            Err(OperationError::Precondition(format!(
+                "the server denies {} to this user, so a copy could lose its subtree ACL. Upgrade the server, or log in as an administrator",
+                zooid_proto::rule_list::RULE_LIST
+            )))
+        }
+        rules => Ok(rules?.unwrap_or_default()),
     }
 }

@@ -11,7 +11,6 @@ use crate::acl;
 use crate::delete::{DeleteOptions, delete_subtree};
 use crate::export::Entry;
 use crate::path::{absolute, is_within, relative};
-use crate::protection::Rules;
 use crate::read::last_zxid;
 use crate::sequence::next_number;
 use crate::source::Source;
@@ -90,7 +89,7 @@ pub async fn move_subtree(
 
 /// Fails if a rule within the source has no equal in the destination. Returns whether a rule protects a part of the source.
 async fn check_rules(client: &Client, from: &str, to: &str) -> Result<bool, OperationError> {
-    let rules = Rules::read_source(client).await?;
+    let rules = crate::source::read_source_rules(client).await?;
     let (from, to) = (server_path(client, from), server_path(client, to));
     for (path, own) in &rules.0 {
         let Some(moved) = relative(path, &from).map(|rest| absolute(&to, rest)) else {
