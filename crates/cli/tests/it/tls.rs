@@ -400,7 +400,7 @@ fn a_second_call_issues_more_and_overwrites_nothing() {
     let at = |name: &str| dir.path().join("tls").join(name);
     let before = fs::read(at("localhost.pem")).unwrap();
     let ca = fs::read(at("ca.pem")).unwrap();
-    let (code, text) = tls(dir.path(), "init --member zk2,10.0.0.2 localhost");
+    let (code, text) = tls(dir.path(), "init --member zk2,10.0.0.2 localhost,10.0.0.3");
     assert!(code == 1 && text.contains("--renew"), "{text}");
     assert!(!at("zk2.pem").exists());
     let (code, text) = tls(dir.path(), "init --member zk2,10.0.0.2");

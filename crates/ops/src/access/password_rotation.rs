@@ -58,7 +58,8 @@ pub async fn rotate(
     };
     // A user with two passwords accepts only a repetition.
     let is_repeated = merged(&views).contains_key(name);
-    Ok(Some(views.commit(admin, update).await?).filter(|_| !is_repeated))
+    let outcome = views.commit(admin, update).await?;
+    Ok((!is_repeated).then_some(outcome))
 }
 
 /// Removes a user's old password. Returns `None` if it has none.

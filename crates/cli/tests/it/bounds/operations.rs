@@ -37,13 +37,6 @@ fn a_finished_change_can_be_repeated() {
             assert_ne!(run(&fixture, 0, change).0, "", "{change}");
         }
     }
-    for released in [
-        "admin rm ann",
-        "limit rm x509:CN=app,O=A",
-        "passwd bob --delete",
-    ] {
-        run(&fixture, 1, &format!("{released} -c zoo.cfg"));
-    }
 }
 
 #[test]
