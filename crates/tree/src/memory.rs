@@ -32,6 +32,20 @@ impl Tree {
         (fixed + variable) as u64
     }
 
+    /// The bytes of paths and data, and the memory of the ACLs and sessions.
+    pub fn content_bytes(&self) -> i64 {
+        self.approximate_data_size()
+            + (self.acls.used_bytes + self.sessions.len() * SESSION_BYTES) as i64
+    }
+
+    /// What a session adds to [`Tree::memory_bytes`].
+    pub const SESSION_BYTES: usize = SESSION_BYTES;
+
+    /// What a new ACL adds to [`Tree::memory_bytes`].
+    pub fn acl_bytes(list: &[Acl<'_>]) -> usize {
+        acl_bytes(list)
+    }
+
     /// What a persistent leaf adds to [`Tree::memory_bytes`], without its ACL.
     pub fn leaf_bytes(name_len: usize, data_len: usize) -> u64 {
         (NODE_BYTES + stored_bytes(1 + name_len + data_len)) as u64

@@ -221,7 +221,7 @@ impl<'p> Recovery<'p> {
         }
     }
 
-    /// Fails the recovery if the tree exceeds `nodes` nodes or `bytes` bytes of paths and data. Use
+    /// Fails the recovery if the tree exceeds `nodes` nodes or `bytes` bytes of paths, data, ACLs and sessions. Use
     /// it for a tree that is loaded alongside the live one.
     pub fn limit(&mut self, nodes: usize, bytes: i64) {
         self.limits = (nodes as u64, bytes);
@@ -388,11 +388,16 @@ impl<'p> Recovery<'p> {
 
 impl SnapshotSink for Recovery<'_> {
     fn session(&mut self, id: i64, timeout_ms: i32) -> Result<(), String> {
+        self.kept.1 += Tree::SESSION_BYTES as i64;
+        self.fits(self.kept.0, self.kept.1)?;
         self.loader().add_session(id, timeout_ms);
         Ok(())
     }
 
     fn acl(&mut self, id: i64, acl: &[Acl<'_>]) -> Result<(), String> {
+        // The loader holds the snapshot's table beside the ACLs of the tree.
+        self.kept.1 += 2 * Tree::acl_bytes(acl) as i64;
+        self.fits(self.kept.0, self.kept.1)?;
         self.loader().add_acl(id, acl);
         Ok(())
     }
@@ -489,9 +494,7 @@ impl RecoveryTarget for Recovery<'_> {
         if self.options.digest_enabled && entry.digest.is_some() {
             self.continuity.on_digest(self.is_confirmed());
         }
-        let size = self
-            .tree()
-            .map(|tree| (tree.len(), tree.approximate_data_size()));
+        let size = self.tree().map(|tree| (tree.len(), tree.content_bytes()));
         size.map_or(Ok(()), |(nodes, bytes)| self.fits(nodes as u64, bytes))
     }
 

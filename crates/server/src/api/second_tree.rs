@@ -5,7 +5,7 @@ use zooid_node::ServerState;
 use zooid_runtime::resources::memory_limit;
 use zooid_tree::Tree;
 
-/// The most bytes of paths and data in a second tree.
+/// The most bytes of paths, data, ACLs and sessions in a second tree.
 const MAX_BYTES: usize = 256 << 20;
 
 /// The size that a second tree may grow to. It is lower on a server with little memory.
