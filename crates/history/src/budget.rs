@@ -15,14 +15,14 @@ const NODES_PER_CHECK: u32 = 1024;
 pub struct SizeLimit {
     /// The number of nodes.
     pub nodes: usize,
-    /// The bytes of paths and data.
+    /// See [`Tree::content_bytes`].
     pub bytes: i64,
 }
 
 impl SizeLimit {
     /// Returns whether a tree is within the limit.
     pub fn allows(&self, tree: &Tree) -> bool {
-        tree.len() <= self.nodes && tree.approximate_data_size() <= self.bytes
+        tree.len() <= self.nodes && tree.content_bytes() <= self.bytes
     }
 }
 
@@ -51,16 +51,24 @@ pub struct ReplayBudget {
     deadline: Instant,
     /// The last committed transaction. The log may continue with proposals.
     pub(crate) last_zxid: i64,
+    /// Whether the history up to `last_zxid` has every write that was acknowledged before the request.
+    pub(crate) is_current: bool,
     exceeded: OnceLock<BudgetExceeded>,
 }
 
 impl ReplayBudget {
     /// Limits each tree to `size`, and the history to the transactions up to `last_zxid`.
-    pub fn new(size: SizeLimit, deadline: Instant, last_zxid: i64) -> ReplayBudget {
+    pub fn new(
+        size: SizeLimit,
+        deadline: Instant,
+        last_zxid: i64,
+        is_current: bool,
+    ) -> ReplayBudget {
         ReplayBudget {
             size,
             deadline,
             last_zxid,
+            is_current,
             exceeded: OnceLock::new(),
         }
     }

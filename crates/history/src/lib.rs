@@ -9,14 +9,18 @@
 //! - [`effects`]: what one transaction does to nodes; [`NodeTracker`]: the same for one path, without a tree
 //! - [`diff`], [`RestorePreview`], [`restore_action`]: differences between trees
 //! - `query`: the queries of the commands, for files and for a member; `access`, `budget`: their limits; `wire`: their HTTP form
+//! - `backwards`: the newest changes; `deleted`: the deletion of a subtree; `members`: one answer from several members
 //! - [`AuditIndex`]: the client of each session
-//! - `undo`, with the feature of that name: reverts a transaction
+//! - `undo`, with the feature of that name: reverts a transaction, or brings back a subtree
 
 mod access;
 mod audit;
+mod backwards;
 mod budget;
+mod deleted;
 mod diff;
 mod effects;
+mod members;
 mod node;
 mod query;
 mod reader;
@@ -37,11 +41,13 @@ pub use access::ReadAccess;
 pub use audit::{AuditIndex, AuditedClient};
 pub use budget::SizeLimit;
 pub use budget::{BudgetExceeded, ReplayBudget};
+pub use deleted::EarlierDeletions;
 pub use diff::diff;
 pub use effects::{
     EffectKind, EphemeralOwners, NodeEffect, NodeEffectIter, NodeMode, effects, operation_name,
     parts,
 };
+pub use members::{Answer, AskMembers, ask_members};
 pub use node::{ChangeKind, Node, NodeChange};
 pub use query::{
     LoggedTransaction, PastNode, Query, QuerySummary, Record, ReplaySource, UndoRefusal,
@@ -51,7 +57,7 @@ pub use replay::replay_selected;
 pub use replay::{ChainError, HistoryEvent, Transaction, TreeAt, Visitor, replay_chain};
 pub use restore::{NodeState, RestoreAction, RestorePreview, restore_action};
 pub use segment::{Segment, SegmentItem};
-pub use sources::UnavailablePoint;
+pub use sources::{HistoryStart, OutdatedHistory, UnavailablePoint};
 pub use sources::{NoHistoryError, Sources, TransactionNotFound};
 pub use storage::{ReadError, Snapshot, Storage, TimeSeekResult};
 pub use tracker::NodeTracker;

@@ -12,13 +12,17 @@ use zooid_store::DataDirs;
 use zooid_tree::visit::is_below;
 
 use crate::access::{AccessFilter, ReadAccess};
+use crate::backwards::newest_changes;
 use crate::budget::ReplayBudget;
+use crate::deleted::{EarlierDeletions, deleted_page};
 use crate::effects::operation_name;
 use crate::node::{ChangeKind, Node, NodeChange};
 use crate::reader::{ReadItem, TransactionReader};
 use crate::replay::{HistoryEvent, NodeFilter, Transaction, TreeAt};
 use crate::series::RecursiveDelete;
-use crate::sources::{Sources, selected_at, transaction, walk_selected};
+use crate::sources::{
+    HistoryStart, Sources, resolve, resolve_covered, selected_at, transaction, walk_selected,
+};
 use crate::storage::Storage;
 
 /// A question about the past. Its paths are valid and absolute.
@@ -31,6 +35,17 @@ pub enum Query {
         is_recursive: bool,
         since: PointInTime,
         until: PointInTime,
+        /// Allows the result to omit all but this many of the newest.
+        max_count: Option<usize>,
+        only_deletions: bool,
+    },
+    /// The persistent nodes of a subtree that were deleted in `(since, until]`, or else with its root, as they were before.
+    /// The totals come first, and then a page of the nodes that follow the path `after`, with parents first.
+    Deleted {
+        path: String,
+        since: Option<PointInTime>,
+        until: PointInTime,
+        after: Option<String>,
     },
     /// One transaction.
     Transaction { zxid: i64 },
@@ -54,7 +69,10 @@ impl Query {
     /// Returns the paths that the query names.
     pub fn roots(&self) -> Vec<&str> {
         match self {
-            Query::Log { path, .. } | Query::Nodes { path, .. } | Query::Diff { path, .. } => {
+            Query::Log { path, .. }
+            | Query::Nodes { path, .. }
+            | Query::Diff { path, .. }
+            | Query::Deleted { path, .. } => {
                 vec![path.as_str()]
             }
             Query::Undo { paths, .. } if !paths.is_empty() => {
@@ -74,9 +92,36 @@ impl Query {
                 false => Selection::of(path, Depth::Node),
             },
             Query::Nodes { path, depth, .. } => Selection::of(path, *depth),
-            Query::Diff { path, .. } => Selection::subtrees([path.as_str()]),
+            Query::Diff { path, .. } | Query::Deleted { path, .. } => {
+                Selection::subtrees([path.as_str()])
+            }
             Query::Transaction { .. } | Query::Undo { .. } => return None,
         })
+    }
+
+    /// Returns the latest point that the query needs.
+    pub fn end(&self) -> PointInTime {
+        match *self {
+            Query::Log { until: at, .. }
+            | Query::Deleted { until: at, .. }
+            | Query::Nodes { at, .. } => at,
+            Query::Transaction { zxid } | Query::Undo { zxid, .. } => PointInTime::Zxid(zxid),
+            Query::Diff {
+                from: PointInTime::Zxid(from),
+                to: PointInTime::Zxid(to),
+                ..
+            } => PointInTime::Zxid(from.max(to)),
+            Query::Diff { .. } => PointInTime::Latest,
+        }
+    }
+
+    /// Whether a record of a log is not after [`Query::end`].
+    pub(crate) fn covers(&self, record: &Record) -> bool {
+        match (self.end(), record) {
+            (PointInTime::Zxid(end), Record::Transaction(found)) => found.zxid <= end,
+            (PointInTime::Time(end), Record::Transaction(found)) => found.time_ms <= end,
+            _ => true,
+        }
     }
 
     /// Returns the number of trees that the query holds at once.
@@ -120,7 +165,7 @@ impl From<&Transaction<'_>> for LoggedTransaction {
 pub struct PastNode {
     /// Its path.
     pub path: String,
-    /// The last transaction of the tree that it was read from.
+    /// The last transaction of the tree that it was read from, or for [`Query::Deleted`] the one that deleted it.
     pub zxid: i64,
     /// Its state.
     pub node: Node,
@@ -147,11 +192,16 @@ pub enum Record {
 /// What is known about a result once all its records have been passed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QuerySummary {
-    /// For [`Query::Nodes`]: the last transaction of the tree.
+    /// For [`Query::Nodes`]: the last transaction of the tree. For [`Query::Deleted`]: the last one that deleted a node.
     pub zxid: Option<i64>,
     /// For [`Query::Log`]: the start of the available history, if that is later than requested.
-    pub history_start: Option<i64>,
-    /// For [`Query::Log`]: the number of older records that a member left out to limit its response.
+    pub history_start: Option<HistoryStart>,
+    /// For [`Query::Log`]: whether `max_count` has spared the replay of older transactions.
+    pub is_cut: bool,
+    /// For [`Query::Deleted`] without a period.
+    pub earlier: Option<EarlierDeletions>,
+    /// For [`Query::Log`]: the number of older records that a member left out to limit its response. For [`Query::Deleted`]: 1 if
+    /// another page follows.
     pub omitted: usize,
     /// Whether nodes were left out because the reader may not see them.
     pub has_hidden_nodes: bool,
@@ -180,7 +230,8 @@ pub struct ReplaySource<'a>(Origin<'a>);
 #[derive(Debug)]
 enum Origin<'a> {
     Files(&'a Sources),
-    Member(Storage),
+    /// With the size of a page in bytes.
+    Member(Storage, usize),
 }
 
 type RecordVisitor<'v> = &'v mut dyn FnMut(Record) -> anyhow::Result<()>;
@@ -191,9 +242,16 @@ impl<'a> ReplaySource<'a> {
         ReplaySource(Origin::Files(sources))
     }
 
-    /// Reads the directories of a running member within a budget.
-    pub fn of_member(dirs: &DataDirs, budget: Arc<ReplayBudget>) -> ReplaySource<'a> {
-        ReplaySource(Origin::Member(Storage::with_budget(dirs, budget)))
+    /// Reads the directories of a running member within a budget. A page has at most `page_bytes` as JSON.
+    pub fn of_member(
+        dirs: &DataDirs,
+        budget: Arc<ReplayBudget>,
+        page_bytes: usize,
+    ) -> ReplaySource<'a> {
+        ReplaySource(Origin::Member(
+            Storage::with_budget(dirs, budget),
+            page_bytes,
+        ))
     }
 
     /// Passes the records that the reader may see to `visit`. Without `access`, the reader may see everything.
@@ -209,7 +267,7 @@ impl<'a> ReplaySource<'a> {
     ) -> anyhow::Result<QuerySummary> {
         let access = access.map(|access| AccessFilter::new(access, query.roots()));
         let result = self.answer(query, access.as_ref(), visit);
-        if let Origin::Member(storage) = &self.0
+        if let Origin::Member(storage, _) = &self.0
             && let Some(exceeded) = storage.budget().and_then(|budget| budget.exceeded())
         {
             bail!(exceeded);
@@ -245,7 +303,7 @@ impl<'a> ReplaySource<'a> {
     fn open(&self, at: &PointInTime) -> anyhow::Result<Storage> {
         match &self.0 {
             Origin::Files(sources) => sources.open(at),
-            Origin::Member(storage) => Ok(storage.clone()),
+            Origin::Member(storage, _) => Ok(storage.clone()),
         }
     }
 
@@ -263,22 +321,72 @@ impl<'a> ReplaySource<'a> {
                 is_recursive,
                 since,
                 until,
+                max_count,
+                only_deletions,
             } => {
                 let selects =
                     &|other: &str| other == path || *is_recursive && is_below(other, path);
+                let (storage, mut range) = (self.open(until)?, (*since, *until));
+                if let Some(count) = *max_count {
+                    let all = (resolve(&storage, since)?, resolve_covered(&storage, until)?);
+                    if let Some((after, upto)) =
+                        newest_changes(&storage, all, count, selects, *only_deletions)?
+                    {
+                        (range, summary.is_cut) =
+                            ((PointInTime::Zxid(after), PointInTime::Zxid(upto)), true);
+                    }
+                }
+                let is_listed = |node: &NodeChange| {
+                    !only_deletions
+                        || !matches!(node.kind(), ChangeKind::Created | ChangeKind::Modified)
+                };
                 summary.history_start = walk_selected(
-                    &self.open(until)?,
-                    (since, until),
+                    &storage,
+                    (&range.0, &range.1),
                     &selection,
                     NodeFilter { selects, access },
                     &mut |event| match event {
-                        HistoryEvent::Transaction(found) if found.nodes.is_empty() => Ok(()),
+                        HistoryEvent::Transaction(found) if !found.nodes.iter().any(is_listed) => {
+                            Ok(())
+                        }
                         HistoryEvent::Transaction(found) => {
-                            visit(Record::Transaction(found.into()))
+                            let mut found = LoggedTransaction::from(found);
+                            found.nodes.retain(is_listed);
+                            visit(Record::Transaction(found))
                         }
                         HistoryEvent::Gap { after, upto } => visit(Record::Gap { after, upto }),
                     },
                 )?;
+            }
+            Query::Deleted {
+                path,
+                since,
+                until,
+                after,
+            } => {
+                let max_bytes = match self.0 {
+                    Origin::Files(_) => usize::MAX,
+                    Origin::Member(_, page_bytes) => page_bytes,
+                };
+                let page = deleted_page(
+                    &self.open(until)?,
+                    (path, after.as_deref()),
+                    (*since, *until),
+                    max_bytes,
+                    access,
+                )?;
+                (summary.zxid, summary.omitted) =
+                    (Some(page.last_zxid), usize::from(page.next.is_some()));
+                summary.earlier = page.earlier;
+                visit(Record::RecursiveDelete(page.series))?;
+                for (names, (zxid, node)) in page.nodes {
+                    visit(Record::Node(PastNode {
+                        path: names.join("/"),
+                        zxid,
+                        node,
+                        listing: None,
+                    }))?;
+                }
             }
             Query::Transaction { zxid } => {
                 let storage = self.open(&PointInTime::Zxid(*zxid))?;

@@ -190,6 +190,17 @@ impl TransactionReader<DirectoryLog> {
     }
 }
 
+impl Storage {
+    /// Returns the time of a transaction in Unix milliseconds, if the log or the backup has it.
+    pub fn time_of(&self, zxid: i64) -> Result<Option<i64>, ReadError> {
+        let mut reader = TransactionReader::open(self, zxid - 1, zxid)?;
+        let is_found = reader.advance()? == ReadItem::Transaction(zxid);
+        Ok(is_found
+            .then(|| zooid_backup::payload_time(reader.entry().1))
+            .flatten())
+    }
+}
+
 impl LocalLog for DirectoryLog {
     const VERIFIES_DIGESTS: bool = true;
 

@@ -99,6 +99,8 @@ pub(crate) struct Replay {
     recovery: Recovery<'static>,
     /// The tree is exact from this zxid on. Java's snapshots are fuzzy: they include some later transactions.
     pub(crate) exact_from: i64,
+    /// When the snapshot was written, if that is known.
+    pub(crate) written_ms: Option<i64>,
     time_ms: Option<i64>,
     pub(crate) selection: Selection,
     budget: Option<Arc<ReplayBudget>>,
@@ -129,6 +131,7 @@ impl Replay {
             anyhow::Ok(Replay {
                 recovery,
                 exact_from: meta.end_of_window(snapshot.zxid()),
+                written_ms: snapshot.written_ms(),
                 time_ms: None,
                 selection: selection.clone(),
                 budget: storage.budget().cloned(),
@@ -142,6 +145,12 @@ impl Replay {
     /// Returns the last applied zxid.
     pub(crate) fn position(&self) -> i64 {
         self.tree().last_processed_zxid()
+    }
+
+    /// Whether no client has changed the tree yet, so that no history precedes it.
+    pub(crate) fn is_pristine(&self) -> bool {
+        let root = self.tree().get("/").map(|node| node.persisted());
+        root.is_some_and(|it| (it.pzxid, it.cversion, it.mzxid, it.aversion) == (0, 0, 0, 0))
     }
 
     /// See [`Recovery::is_inexact`].

@@ -16,7 +16,7 @@ pub struct RecursiveDelete {
     pub root: String,
     /// The first transaction.
     pub first_zxid: i64,
-    /// The number of transactions, at least two.
+    /// The number of transactions.
     pub transactions: u64,
     /// The number of deleted nodes.
     pub nodes: u64,

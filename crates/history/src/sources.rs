@@ -16,6 +16,8 @@ use crate::replay::{
 };
 use crate::storage::{BackupLocation, Storage, TimeSeekResult};
 
+const FILE_CLOCK_MS: i64 = 10;
+
 /// The locations of a history. Each supplies what the other is missing.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
@@ -37,7 +39,29 @@ pub struct NoHistoryError(pub PathBuf);
 /// The history does not determine the state at a point in time. The text names no file and no node.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct UnavailablePoint(String);
+pub struct UnavailablePoint(pub(crate) String);
+
+/// A member was asked about the present, but cannot confirm that its files have all acknowledged writes.
+#[derive(Debug, thiserror::Error)]
+#[error("this member's history may end before the requested time")]
+pub struct OutdatedHistory;
+
+/// The start of a history that does not reach back as far as a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HistoryStart {
+    /// The last transaction whose changes are unavailable.
+    pub zxid: i64,
+    /// A Unix time in milliseconds after which all changes are available.
+    pub time_ms: Option<i64>,
+}
+
+impl std::fmt::Display for HistoryStart {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the available history starts at {:#x}", self.zxid)?;
+        self.time_ms
+            .map_or(Ok(()), |ms| write!(f, " ({})", PointInTime::Time(ms)))
+    }
+}
 
 /// The history does not contain a transaction.
 #[derive(Debug)]
@@ -110,7 +134,8 @@ impl Sources {
         visitor: Visitor<'_>,
     ) -> anyhow::Result<Option<i64>> {
         let filter = NodeFilter::of(filter);
-        walk_selected(&self.open(upto)?, (after, upto), selection, filter, visitor)
+        let start = walk_selected(&self.open(upto)?, (after, upto), selection, filter, visitor)?;
+        Ok(start.map(|start| start.zxid))
     }
 
     /// Passes one transaction, with the nodes that `filter` selects, to `inspect`.
@@ -185,10 +210,10 @@ pub(crate) fn selected_at(
         )));
     }
     let base = load_base(storage, upto, selection)?;
-    if base.exact_from > upto {
+    if base.exact_from > upto || base.written_ms.is_some() && precedes_log(storage, &base, at)? {
         bail!(UnavailablePoint(format!(
-            "the available history starts at {:#x}, after {at}",
-            base.exact_from
+            "{}, after {at}",
+            start_of(storage, &base)
         )));
     }
     let reject_gaps: Visitor<'_> = &mut |event| match event {
@@ -224,13 +249,52 @@ pub(crate) fn walk_selected(
     selection: &Selection,
     filter: NodeFilter<'_>,
     visitor: Visitor<'_>,
-) -> anyhow::Result<Option<i64>> {
-    let (after, upto) = (resolve(storage, after)?, resolve_covered(storage, upto)?);
+) -> anyhow::Result<Option<HistoryStart>> {
+    let (since, after, upto) = (
+        after,
+        resolve(storage, after)?,
+        resolve_covered(storage, upto)?,
+    );
     let base = load_base(storage, after, selection)?;
+    let is_missing =
+        base.exact_from > after && !base.is_pristine() || precedes_log(storage, &base, since)?;
+    let missing = is_missing.then(|| start_of(storage, &base));
     let start = base.exact_from.max(after);
     let (replay, _) = replay(storage, base, (start, upto), filter, visitor)?;
     replay.finish()?;
-    Ok((start > after).then_some(start))
+    Ok(missing)
+}
+
+/// Whether a time lies before the oldest log, and may precede changes that the snapshot has.
+fn precedes_log(storage: &Storage, base: &Replay, at: &PointInTime) -> anyhow::Result<bool> {
+    let PointInTime::Time(ms) = *at else {
+        return Ok(false);
+    };
+    let is_logged = matches!(storage.seek_time(ms)?, TimeSeekResult::Within(_));
+    Ok(!is_logged
+        && !base.is_pristine()
+        && start_of(storage, base)
+            .time_ms
+            .is_none_or(|start| start > ms))
+}
+
+/// A snapshot records no time, but its last transaction precedes both its file and the next transaction.
+fn start_of(storage: &Storage, base: &Replay) -> HistoryStart {
+    let next_ms = || {
+        let mut reader = TransactionReader::open(storage, base.exact_from, i64::MAX).ok()?;
+        matches!(reader.advance().ok()?, ReadItem::Transaction(_))
+            .then(|| payload_time(reader.entry().1))?
+    };
+    HistoryStart {
+        zxid: base.exact_from,
+        // A file's clock is coarser than the log's.
+        time_ms: base
+            .written_ms
+            .map(|ms| ms + FILE_CLOCK_MS)
+            .into_iter()
+            .chain(next_ms())
+            .min(),
+    }
 }
 
 /// See [`Sources::transaction`].
@@ -256,7 +320,7 @@ pub(crate) fn transaction<T>(
     })?;
     Ok(found.ok_or(TransactionNotFound {
         zxid,
-        history_start,
+        history_start: history_start.map(|start| start.zxid),
     })?)
 }
 
@@ -294,7 +358,18 @@ fn nodes_of(
 }
 
 /// Like [`resolve`], but rejects a time before which transactions may be missing, as a restore does.
-fn resolve_covered(storage: &Storage, at: &PointInTime) -> anyhow::Result<i64> {
+pub(crate) fn resolve_covered(storage: &Storage, at: &PointInTime) -> anyhow::Result<i64> {
+    if storage.budget().is_some_and(|budget| !budget.is_current) {
+        let zxid = resolve(storage, at)?;
+        let is_past = match at {
+            PointInTime::Time(_) => matches!(
+                TransactionReader::open(storage, zxid, i64::MAX)?.advance()?,
+                ReadItem::Transaction(_)
+            ),
+            _ => zxid <= storage.last_zxid(),
+        };
+        anyhow::ensure!(is_past, OutdatedHistory);
+    }
     if !matches!(at, PointInTime::Time(_)) {
         return resolve(storage, at);
     }
@@ -318,7 +393,7 @@ fn resolve_covered(storage: &Storage, at: &PointInTime) -> anyhow::Result<i64> {
 }
 
 /// Returns the last zxid that belongs to a point in time.
-fn resolve(storage: &Storage, at: &PointInTime) -> anyhow::Result<i64> {
+pub(crate) fn resolve(storage: &Storage, at: &PointInTime) -> anyhow::Result<i64> {
     let time_ms = match at {
         PointInTime::Latest => return Ok(i64::MAX),
         PointInTime::Zxid(zxid) => return Ok(*zxid),

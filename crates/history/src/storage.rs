@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::UNIX_EPOCH;
 
 use anyhow::bail;
 use zooid_backup::{
@@ -119,7 +120,7 @@ impl Storage {
     /// Returns a storage that lists only what a reader needs of the backup to continue after `zxid`.
     pub fn for_reading_after(&self, zxid: i64) -> Result<Storage, StoreError> {
         // A member that has received a snapshot keeps its older ones, but its log does not continue them.
-        let usable = self.oldest_local_snapshot()?.unwrap_or(i64::MAX)..=zxid;
+        let usable = self.oldest_local_snapshot(zxid)?.unwrap_or(i64::MAX)..=zxid;
         let local = self.snapshots()?.into_iter().map(|it| it.zxid());
         let local = local.filter(|it| usable.contains(it)).max();
         let location = self.location.clone().map(|location| BackupLocation {
@@ -212,9 +213,10 @@ impl Storage {
         all.filter(move |found| !found.as_ref().is_ok_and(|snapshot| snapshot.zxid() > zxid))
     }
 
-    /// Returns the zxid of the oldest local snapshot after which no snapshot replaces part of the log.
-    pub fn oldest_local_snapshot(&self) -> Result<Option<i64>, StoreError> {
-        self.dirs().map_or(Ok(None), oldest_continued_snapshot)
+    /// See [`oldest_continued_snapshot`].
+    pub fn oldest_local_snapshot(&self, needed: i64) -> Result<Option<i64>, StoreError> {
+        self.dirs()
+            .map_or(Ok(None), |dirs| oldest_continued_snapshot(dirs, needed))
     }
 
     /// Returns each segment's preceding zxid and first time, in log order, going back at least to `time_ms`.
@@ -322,6 +324,17 @@ impl Snapshot {
             SnapshotOrigin::Local(file) => Some(file),
             SnapshotOrigin::Backup(..) => None,
         }
+    }
+
+    /// Returns when a local snapshot was written, in Unix milliseconds.
+    pub(crate) fn written_ms(&self) -> Option<i64> {
+        let written = self.local_file()?.path.metadata().ok()?.modified().ok()?;
+        written
+            .duration_since(UNIX_EPOCH)
+            .ok()?
+            .as_millis()
+            .try_into()
+            .ok()
     }
 
     /// Streams the snapshot into a sink.

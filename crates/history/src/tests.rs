@@ -436,7 +436,7 @@ fn the_oldest_snapshot_is_one_that_the_log_continues() {
         let name = file.path.file_name().unwrap();
         std::fs::copy(&file.path, copy.snap_dir().join(name)).unwrap();
     }
-    let oldest = Storage::of_server(&copy, None).oldest_local_snapshot();
+    let oldest = Storage::of_server(&copy, None).oldest_local_snapshot(0);
     assert_eq!(oldest.unwrap(), Some(snapshots[0].zxid));
 }
 
@@ -492,13 +492,18 @@ fn a_member_replays_only_within_its_budget() {
             bytes: i64::MAX,
         };
         let deadline = Instant::now() + Duration::from_secs(seconds);
-        let source =
-            ReplaySource::of_member(&dirs, ReplayBudget::new(size, deadline, committed).into());
+        let source = ReplaySource::of_member(
+            &dirs,
+            ReplayBudget::new(size, deadline, committed, true).into(),
+            usize::MAX,
+        );
         let query = Query::Log {
             path: "/".to_owned(),
             is_recursive: true,
             since: PointInTime::Zxid(0),
             until: PointInTime::Latest,
+            max_count: None,
+            only_deletions: false,
         };
         let mut last = 0;
         let result = source.run(&query, None, &mut |record| {
@@ -522,4 +527,54 @@ fn a_member_replays_only_within_its_budget() {
     for nodes in [1, 8] {
         assert_eq!(last_logged(nodes, 600, i64::MAX), Err(BudgetExceeded::Size));
     }
+}
+
+#[test]
+fn the_newest_changes_are_those_of_the_whole_log() {
+    use crate::{Query, ReplaySource};
+    let mut cut = 0;
+    for fixture in [
+        "standalone-all/data",
+        "rolled-logs/data",
+        "ensemble/s2/data",
+    ] {
+        let sources = java(fixture);
+        for (count, only_deletions) in [1, 2, 7, 30, 1000]
+            .into_iter()
+            .flat_map(|count| [(count, false), (count, true)])
+        {
+            let mut newest = |max_count| {
+                let (since, until) = (PointInTime::Zxid(0), PointInTime::Latest);
+                let query = Query::Log {
+                    path: "/".to_owned(),
+                    is_recursive: true,
+                    since,
+                    until,
+                    max_count,
+                    only_deletions,
+                };
+                let mut records = Vec::new();
+                let summary = ReplaySource::of_files(&sources).run(&query, None, &mut |record| {
+                    records.push(record);
+                    Ok(())
+                });
+                cut += usize::from(summary.unwrap().is_cut);
+                // A leader writes `/zookeeper/config` without a transaction, so its old value depends on the snapshot.
+                for record in &mut records {
+                    if let crate::Record::Transaction(found) = record {
+                        found
+                            .nodes
+                            .retain(|node| node.path != zooid_proto::path::CONFIG);
+                    }
+                }
+                records.split_off(records.len().saturating_sub(count))
+            };
+            assert_eq!(
+                newest(Some(count)),
+                newest(None),
+                "{fixture} {count} {only_deletions}"
+            );
+        }
+    }
+    assert!(cut > 12, "{cut}");
 }

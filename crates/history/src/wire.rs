@@ -10,12 +10,23 @@ use zooid_model::id::{HexId, parse_id};
 use zooid_node::Depth;
 use zooid_proto::records::{Stat, StatPersisted};
 
+use crate::deleted::EarlierDeletions;
 use crate::node::{Node, NodeChange};
 use crate::query::{LoggedTransaction, PastNode, Query, QuerySummary, Record};
 use crate::series::RecursiveDelete;
+use crate::sources::HistoryStart;
 
 /// The names of the parameters that describe a query. Only `path` may be repeated.
-pub const QUERY_PARAMETERS: [&str; 5] = ["view", "path", "depth", "from", "at"];
+pub const QUERY_PARAMETERS: [&str; 8] = [
+    "view",
+    "path",
+    "depth",
+    "from",
+    "at",
+    "limit",
+    "deletions",
+    "after",
+];
 
 const DEPTHS: [(&str, Depth); 3] = [
     ("node", Depth::Node),
@@ -36,6 +47,7 @@ impl Query {
                 let depth = is_recursive.then_some(Depth::Subtree);
                 ("log", depth, Some(since), until)
             }
+            Query::Deleted { since, until, .. } => ("deleted", None, since, until),
             Query::Transaction { zxid } => ("transaction", None, None, PointInTime::Zxid(zxid)),
             Query::Nodes { at, depth, .. } => ("nodes", Some(depth), None, at),
             Query::Diff { from, to, .. } => ("diff", None, Some(from), to),
@@ -55,6 +67,18 @@ impl Query {
         all.extend(from.map(|from| ("from", point(from))));
         all.extend(depth.map(|(name, _)| ("depth", (*name).to_owned())));
         all.extend(paths.into_iter().map(|path| ("path", path.to_owned())));
+        match self {
+            Query::Log {
+                max_count,
+                only_deletions,
+                ..
+            } => {
+                all.extend(max_count.map(|count| ("limit", count.to_string())));
+                all.extend(only_deletions.then(|| ("deletions", "true".to_owned())));
+            }
+            Query::Deleted { after, .. } => all.extend(after.clone().map(|path| ("after", path))),
+            _ => {}
+        }
         all
     }
 
@@ -100,6 +124,19 @@ impl Query {
                 is_recursive: depth == Depth::Subtree,
                 since: from.unwrap_or(PointInTime::Zxid(0)),
                 until: at,
+                max_count: value("limit")
+                    .map(str::parse)
+                    .transpose()
+                    .context("invalid limit: use a number")?,
+                only_deletions: value("deletions")
+                    .map_or(Ok(false), str::parse)
+                    .context("invalid deletions: use true or false")?,
+            },
+            "deleted" => Query::Deleted {
+                path: path()?,
+                since: from,
+                until: at,
+                after: value("after").map(str::to_owned),
             },
             "transaction" => Query::Transaction { zxid: zxid()? },
             "nodes" => Query::Nodes {
@@ -116,7 +153,9 @@ impl Query {
                 zxid: zxid()?,
                 paths,
             },
-            other => bail!("invalid view={other:?}: use log, transaction, nodes, diff or undo"),
+            other => {
+                bail!("invalid view={other:?}: use log, transaction, nodes, diff, undo or deleted")
+            }
         })
     }
 }
@@ -126,12 +165,18 @@ impl Query {
 pub struct ReplayResult {
     /// The records. Transactions are in log order, and parents precede their children.
     pub records: Vec<ReplayRecord>,
-    /// For `nodes`: the last transaction of the tree.
+    /// For `nodes`: the last transaction of the tree. For `deleted`: the last one that deleted a node.
     zxid: Option<HexId>,
     /// For `log`: the start of this member's history, if that is later than `from`.
     history_start: Option<HexId>,
-    /// For `log`: the number of older records that did not fit in the response.
+    /// With `history_start`: a Unix time in milliseconds after which this member has all changes.
+    history_start_ms: Option<i64>,
+    /// For `log`: the number of older records that did not fit in the response. For `deleted`: 1 if another page follows.
     omitted: usize,
+    /// For `deleted` without `from`: the first transaction that deleted other nodes there shortly before.
+    earlier_zxid: Option<HexId>,
+    /// The number of those nodes.
+    earlier_nodes: Option<u64>,
     /// False if nodes were left out because the caller may not read them.
     complete: bool,
     /// For an administrator, if a `client` is unknown: each member that could not be asked, and why.
@@ -144,8 +189,11 @@ impl ReplayResult {
         ReplayResult {
             records,
             zxid: summary.zxid.map(HexId),
-            history_start: summary.history_start.map(HexId),
+            history_start: summary.history_start.map(|start| HexId(start.zxid)),
+            history_start_ms: summary.history_start.and_then(|start| start.time_ms),
             omitted: summary.omitted,
+            earlier_zxid: summary.earlier.map(|it| HexId(it.first_zxid)),
+            earlier_nodes: summary.earlier.map(|it| it.nodes),
             complete: !summary.has_hidden_nodes,
             unavailable: Vec::new(),
         }
@@ -155,7 +203,18 @@ impl ReplayResult {
     pub fn summary(&self) -> QuerySummary {
         QuerySummary {
             zxid: self.zxid.map(|id| id.0),
-            history_start: self.history_start.map(|id| id.0),
+            history_start: self.history_start.map(|id| HistoryStart {
+                zxid: id.0,
+                time_ms: self.history_start_ms,
+            }),
+            is_cut: false,
+            earlier: self
+                .earlier_zxid
+                .zip(self.earlier_nodes)
+                .map(|(first, nodes)| EarlierDeletions {
+                    first_zxid: first.0,
+                    nodes,
+                }),
             omitted: self.omitted,
             has_hidden_nodes: !self.complete,
         }
@@ -189,7 +248,7 @@ pub enum ReplayRecord {
     },
     /// The change of one node.
     Change { change: Box<ReplayChange> },
-    /// The transaction is one of several with which a client deleted the subtree `root`.
+    /// The transactions with which clients deleted the subtree `root`.
     RecursiveDelete {
         root: String,
         first_zxid: HexId,

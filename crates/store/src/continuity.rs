@@ -7,13 +7,14 @@ use crate::files::OsFileSystem;
 use crate::layout::DataDirs;
 use crate::tail::{LogRangeItem, LogRangeReader};
 
-/// Returns the zxid of the oldest snapshot after which no snapshot replaces part of the log.
-pub fn oldest_continued_snapshot(dirs: &DataDirs) -> Result<Option<i64>, StoreError> {
+/// Returns the zxid of the oldest snapshot after which no snapshot replaces part of the log. The search reads a part
+/// of each log, so it ends at the first snapshot that is not after `needed`.
+pub fn oldest_continued_snapshot(dirs: &DataDirs, needed: i64) -> Result<Option<i64>, StoreError> {
     let mut oldest = None;
     for file in dirs.snapshots(&OsFileSystem)? {
         // A snapshot that the leader sent stands in for transactions that this server never logged.
         if let Some(newer) = oldest
-            && !is_logged(dirs, file.zxid, newer)?
+            && (newer <= needed || !is_logged(dirs, file.zxid, newer)?)
         {
             break;
         }

@@ -84,7 +84,8 @@ impl InheritedFiles {
         replace_durably(files, &unfinished(&path), &path, text.as_bytes())
     }
 
-    pub(crate) fn contains(&self, file: &ZxidFile) -> bool {
+    /// Whether Apache ZooKeeper wrote a file.
+    pub fn contains(&self, file: &ZxidFile) -> bool {
         self.0.contains(&name(file))
     }
 }

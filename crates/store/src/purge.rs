@@ -61,6 +61,8 @@ pub struct Retention {
     needed: Option<i64>,
     /// See [`Retention::with_covered_logs`].
     covered: Option<(i64, i64)>,
+    /// See [`Retention::keeping_from`].
+    floor: Option<i64>,
 }
 
 impl Retention {
@@ -70,6 +72,7 @@ impl Retention {
             snapshots,
             needed,
             covered: None,
+            floor: None,
         }
     }
 
@@ -77,6 +80,12 @@ impl Retention {
     /// `log_zxid`. File names alone cannot show that for the last of them.
     pub fn with_covered_logs(mut self, snapshot_zxid: i64, log_zxid: i64) -> Retention {
         self.covered = Some((snapshot_zxid, log_zxid));
+        self
+    }
+
+    /// Also keeps the snapshots from `zxid` on, and their logs. They are not verified.
+    pub fn keeping_from(mut self, zxid: Option<i64>) -> Retention {
+        self.floor = zxid;
         self
     }
 
@@ -151,6 +160,7 @@ impl Retention {
         snapshots: &'a [ZxidFile],
         logs: &'a [ZxidFile],
     ) -> Vec<&'a ZxidFile> {
+        let oldest = oldest.min(self.floor.unwrap_or(oldest));
         // Retain the last log that starts at or before a zxid: it may hold later transactions.
         let log_at = |zxid| {
             logs.iter()

@@ -1,6 +1,7 @@
 //! Presents text, progress and questions to the user.
 
 pub(crate) mod advice;
+pub(crate) mod causes;
 pub(crate) mod outcome;
 pub(crate) mod output;
 pub(crate) mod progress;

@@ -1,6 +1,7 @@
 //! Reverts a past transaction with a new one, provided that its nodes have not changed since.
 
 mod identity;
+mod subtree;
 
 use std::collections::HashSet;
 
@@ -19,6 +20,7 @@ use crate::replay::NodeFilter;
 pub use crate::series::RecursiveDelete;
 use crate::sources::Sources;
 pub use identity::EnsembleMatch;
+pub use subtree::DeletedSubtree;
 
 /// The default of `jute.maxbuffer`. A server closes the connection on a larger request.
 const DEFAULT_MAX_REQUEST_BYTES: usize = 0xF_FFFF;

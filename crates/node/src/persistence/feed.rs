@@ -13,7 +13,7 @@ mod reader;
 use crate::clients::handle::ConnWaker;
 use crate::persistence::append::LogAppend;
 use parking_lot::Mutex;
-pub use reader::{CommitFeedReader, committed};
+pub use reader::{CommitFeedReader, committed, stored};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use zooid_proto::zxid::counter;

@@ -12,7 +12,6 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zooid_node::capacity::Level;
-use zooid_store::layout::ZxidFile;
 use zooid_store::{FileSystem, OsFileSystem};
 
 /// How often the unarchived log is measured.
@@ -160,21 +159,9 @@ impl LogRetentionHold {
 
     /// Runs the server's purge now, which removes the released files that no retained snapshot needs.
     async fn purge(&self) {
-        let (dirs, snapshots) = (&self.server.dirs, self.server.snapshots.clone());
         let files: Arc<dyn FileSystem> = Arc::new(OsFileSystem);
-        let retained_snapshots = self.server.config().purge.retain as usize;
-        let retained_after = self.server.shared.feed.log_retained_after();
-        // A snapshot is known to be good if this process has written it.
-        let is_known_good = move |file: &ZxidFile| snapshots.is_known_good(file);
-        purge::once(
-            &files,
-            dirs,
-            retained_snapshots,
-            purge::keeps_inherited(&self.server.config()),
-            retained_after,
-            is_known_good,
-        )
-        .await;
+        let policy = purge::PurgePolicy::of(&self.server.config());
+        purge::once(&files, &self.server.dirs, &self.server.snapshots, policy).await;
     }
 
     /// Reports files that were removed before they were archived.

@@ -205,14 +205,16 @@ fn spawn_maintenance_tasks(
         let (files, dirs, member) = (files.clone(), dirs.clone(), inbox.clone());
         tokio::spawn(purge::watch(files, dirs, member, purge::LOG_CHECK_INTERVAL));
     }
+    tokio::spawn(crate::storage::history_start::track(
+        dirs.clone(),
+        snapshots.shared.clone(),
+        snapshots.history.clone(),
+    ));
     if let Some(interval) = purge::period(config) {
-        let retain = config.purge.retain as usize;
         let (files, dirs, snapshots) = (files.clone(), dirs.clone(), snapshots.clone());
         let member = config.ensemble.is_some().then(|| inbox.clone());
-        let keeps = purge::keeps_inherited(config);
-        tokio::spawn(purge::run(
-            files, dirs, snapshots, retain, keeps, interval, member,
-        ));
+        let policy = purge::PurgePolicy::of(config);
+        tokio::spawn(purge::run(files, dirs, snapshots, policy, interval, member));
     }
 }
 

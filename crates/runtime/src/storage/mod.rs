@@ -2,6 +2,8 @@
 
 pub mod disk;
 pub(crate) mod earlier_formats;
+mod history_span;
+pub(crate) mod history_start;
 pub(crate) mod nested_database;
 pub(crate) mod parallel_load;
 pub mod purge;

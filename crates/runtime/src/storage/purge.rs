@@ -1,5 +1,6 @@
 //! Periodically removes old snapshots and logs (`DatadirCleanupManager` in Java).
 
+use crate::storage::history_span::default_floor;
 use crate::storage::snapshots::Snapshotter;
 use crate::tasks::inbox::MemberInput;
 use std::ops::RangeInclusive;
@@ -23,9 +24,23 @@ pub(crate) fn period(config: &Config) -> Option<Duration> {
     config.purge.interval.or(default)
 }
 
-/// Whether the periodic purge keeps the files that Apache ZooKeeper wrote, which it would have kept too.
-pub(crate) fn keeps_inherited(config: &Config) -> bool {
-    !config.purge.interval_is_set
+/// What the periodic purge keeps.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PurgePolicy {
+    snapshots: usize,
+    /// The files that Apache ZooKeeper wrote, which it would have kept too.
+    keeps_inherited: bool,
+    keeps_history: bool,
+}
+
+impl PurgePolicy {
+    pub(crate) fn of(config: &Config) -> PurgePolicy {
+        PurgePolicy {
+            snapshots: (config.purge.retain as usize).max(purge::MIN_RETAIN),
+            keeps_inherited: !config.purge.interval_is_set,
+            keeps_history: !config.purge.interval_is_set && !config.purge.retain_is_set,
+        }
+    }
 }
 
 /// Runs `open`, and then lists the files that Apache ZooKeeper wrote. Only the record that `open` replaces shows which
@@ -102,22 +117,18 @@ pub(crate) fn compact_command(config: &Config) -> String {
 
 /// Purges now and at every `interval` until shutdown. After each purge, notifies a member of where
 /// its log starts.
-pub async fn run(
+pub(crate) async fn run(
     files: Arc<dyn FileSystem>,
     dirs: DataDirs,
     snapshots: Arc<Snapshotter>,
-    retain: usize,
-    keeps_inherited: bool,
+    policy: PurgePolicy,
     interval: Duration,
     member: Option<UnboundedSender<MemberInput>>,
 ) {
     let mut ticks = tokio::time::interval(interval);
     loop {
         ticks.tick().await;
-        let snapshots = snapshots.clone();
-        let needed = snapshots.shared.feed.log_retained_after();
-        let known = move |file: &ZxidFile| snapshots.is_known_good(file);
-        once(&files, &dirs, retain, keeps_inherited, needed, known).await;
+        once(&files, &dirs, &snapshots, policy).await;
         if let Some(member) = &member
             && let Some(first) = log_start(&dirs, &*files)
         {
@@ -151,28 +162,33 @@ pub async fn watch(
     }
 }
 
-/// Purges once, retaining the logs from zxid `needed` onwards. Snapshots not `known` to be valid
-/// are verified by reading them.
-pub async fn once(
+/// Purges once, retaining the logs that a reader still needs.
+pub(crate) async fn once(
     files: &Arc<dyn FileSystem>,
     dirs: &DataDirs,
-    retain: usize,
-    keeps_inherited: bool,
-    needed: Option<i64>,
-    known: impl Fn(&ZxidFile) -> bool + Send + 'static,
+    snapshots: &Arc<Snapshotter>,
+    policy: PurgePolicy,
 ) {
-    let (files, dirs) = (files.clone(), dirs.clone());
+    let (files, dirs, writer) = (files.clone(), dirs.clone(), snapshots.clone());
     let done = tokio::task::spawn_blocking(move || {
-        let inherited = match keeps_inherited {
+        let inherited = match policy.keeps_inherited {
             true => InheritedFiles::read(&*files, &dirs)?,
             false => InheritedFiles::default(),
         };
-        let retention = purge::Retention::new(retain.max(purge::MIN_RETAIN), needed);
-        retention.purge_keeping(&*files, &dirs, &inherited, |file| {
-            known(file) || purge::verify(&*files, file)
-        })
+        let floor = policy
+            .keeps_history
+            .then(|| default_floor(&dirs, &inherited))
+            .flatten();
+        let retention =
+            purge::Retention::new(policy.snapshots, writer.shared.feed.log_retained_after());
+        retention
+            .keeping_from(floor)
+            .purge_keeping(&*files, &dirs, &inherited, |file| {
+                writer.is_known_good(file) || purge::verify(&*files, file)
+            })
     })
     .await;
+    snapshots.history.purged.notify_one();
     if let Ok(Ok(purged)) = &done
         && purged.archived > 0
     {
@@ -187,7 +203,7 @@ pub async fn once(
         Ok(Ok(purged)) if purged.removed.is_empty() => {}
         Ok(Ok(purged)) => tracing::info!(
             removed = purged.removed.len(),
-            retain,
+            retain = policy.snapshots,
             "purged old snapshots and logs"
         ),
         Ok(Err(error)) => tracing::warn!(%error, "cannot purge old snapshots and logs"),

@@ -3,6 +3,7 @@
 mod pacer;
 
 use crate::platform;
+use crate::storage::history_start::HistoryStart;
 use pacer::{Pace, SnapshotPacer};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -37,6 +38,7 @@ pub struct Snapshotter {
     written: Mutex<Vec<ZxidFile>>,
     /// The setting of the directory that has no room for a large write, and the missing bytes.
     pub(crate) shortage: Mutex<Option<(&'static str, u64)>>,
+    pub(crate) history: Arc<HistoryStart>,
     /// How long each one took, ms.
     pub time_ms: Summary,
 }
@@ -60,6 +62,7 @@ impl Snapshotter {
             is_urgent: AtomicBool::new(false),
             written: Mutex::default(),
             shortage: Mutex::default(),
+            history: Arc::default(),
             time_ms: Summary::default(),
         }
     }

@@ -413,7 +413,7 @@ async fn an_outage_costs_disk_within_its_bound() {
     let (mount, away) = (dir.path().join("mount"), dir.path().join("away"));
     let (place, data) = (mount.join("backup"), dir.path().join("data"));
     let address = free_address([127, 0, 0, 33]);
-    let lines = "snapCount=20\npreAllocSize=64\nbackup.maxLogInMb=1\n";
+    let lines = "snapCount=20\npreAllocSize=64\nbackup.maxLogInMb=1\nautopurge.snapRetainCount=3\n";
     let lines = client_port(address) + lines;
     let server = Running::start(&data, &place, &lines);
     let client = connected(address).await;

@@ -224,6 +224,19 @@ impl<'a> Comparison<'a> {
         let has_other_type = entry.mode.is_some() && !entry.has_type_of(node.known_mode());
         self.report.types_kept += u64::from(has_other_type);
         match self.options.overwrite {
+            // A working ACL is that of an interrupted copy, which this one completes.
+            overwrites
+                if self.options.keeps_existing
+                    && (!overwrites
+                        || node.known_mode() == Some(zooid_client::CreateMode::Ephemeral)) =>
+            {
+                self.report.differing_kept += u64::from(data || has_other_acl);
+                Ok(Action::Update {
+                    acl: wanted.is_some() && !has_other_acl && !data,
+                    node: Box::new(node),
+                    data: false,
+                })
+            }
             false if data || has_other_acl => Err(Problem::Conflict {
                 path: node.path,
                 data_differs: data,

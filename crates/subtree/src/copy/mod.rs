@@ -40,6 +40,8 @@ pub enum Ephemerals {
 pub struct CopyOptions {
     /// Replaces data and ACLs that differ, instead of reporting a conflict.
     pub overwrite: bool,
+    /// Leaves them as they are instead. With `overwrite`, that applies only to ephemeral nodes.
+    pub keeps_existing: bool,
     /// What to do with ephemeral nodes.
     pub ephemerals: Ephemerals,
     /// Ignores the source's subtree ACLs.
@@ -61,6 +63,8 @@ pub struct CopyReport {
     pub system_nodes_skipped: u64,
     /// Existing nodes that kept non-default data or a non-default ACL, because the file omits it.
     pub partially_specified: u64,
+    /// Existing nodes whose data or ACL differs, with [`CopyOptions::keeps_existing`].
+    pub differing_kept: u64,
     /// Existing nodes whose type differs from that of their original.
     pub types_kept: u64,
     /// New nodes that are persistent because the source reveals no type.

@@ -157,6 +157,19 @@ impl ExportFile {
         load(name, Input::Stream(Box::new(stream))).map_err(|reason| input_error(name, reason))
     }
 
+    /// Holds the entries of the subtree `root`, whose parents must precede their children.
+    pub fn of_entries(root: &str, entries: Vec<Entry>) -> ExportFile {
+        let nodes = Vec::from_iter(entries.into_iter().map(|entry| (entry, None)));
+        ExportFile {
+            name: root.to_owned(),
+            root: Some(root.to_owned()),
+            paths: PathSet::of(&nodes),
+            reader: Reader::Directory(nodes),
+            position: 0,
+            markers: Markers::default(),
+        }
+    }
+
     /// Returns the name of the file.
     pub fn name(&self) -> &str {
         &self.name

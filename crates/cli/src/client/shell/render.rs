@@ -10,6 +10,7 @@ use zooid_proto::reserved::{CLOSED, is_guarded};
 use zooid_subtree::Problem;
 
 use crate::terminal::advice;
+use crate::terminal::causes::read_only_cause;
 use crate::terminal::text::shown;
 
 /// Escapes control characters other than newline and tab, if the text is for a terminal.
@@ -155,7 +156,9 @@ fn rejection(error: &Error, path: &str) -> String {
         Some(ErrorCode::InvalidAcl) => format!("Acl is not valid : {path}"),
         Some(ErrorCode::BadArguments) => format!("Arguments are not valid : {path}"),
         Some(ErrorCode::BadVersion) => format!("version No is not valid : {path}"),
-        Some(ErrorCode::NotReadOnly) => format!("Not a read-only call: {path}"),
+        Some(ErrorCode::NotReadOnly) => {
+            format!("Not a read-only call: {path}{}", read_only_cause(error))
+        }
         Some(ErrorCode::QuotaExceeded) => format!("Quota has exceeded : {path}"),
         Some(ErrorCode::ReconfigInProgress) => "Another reconfiguration is in progress -- \
              concurrent reconfigs not supported (yet)"

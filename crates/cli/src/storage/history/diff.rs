@@ -11,7 +11,7 @@ use zooid_subtree::display::json_line;
 use super::json::ChangeJson;
 use super::location::LocationArgs;
 use super::patch::PatchFormatter;
-use super::source::{HistorySource, Wanted, warn_of_hidden_nodes};
+use super::source::{HistorySource, warn_of_hidden_nodes};
 use super::stdout;
 use crate::terminal::text::shown;
 
@@ -59,7 +59,7 @@ pub(super) fn run(args: &DiffArgs, source: &HistorySource) -> anyhow::Result<Exi
         to: second,
     };
     let (patch, mut out) = (PatchFormatter::new(), stdout());
-    let summary = source.run(&query, Wanted::data(!args.name_status), &mut |record| {
+    let summary = source.run(&query, !args.name_status, &mut |record| {
         let Record::Change(change) = record else {
             return Ok(());
         };

@@ -1,6 +1,5 @@
 //! Chooses the source of the history from the options, the configuration that `zooid serve` would use, and the context.
 
-use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -11,8 +10,6 @@ use zooid_options::{ConnectionArgs, HttpConnection};
 use super::source::{HistorySource, LocalFiles, RemoteEnsemble};
 use crate::shared::memory_args::MemoryArgs;
 use crate::shared::server_config::{self, Properties};
-use crate::terminal::output::print_error;
-use crate::terminal::text::shown;
 
 /// The options of every command that reads the history.
 #[derive(Debug, Clone, Default, Args)]
@@ -43,41 +40,18 @@ pub(super) struct LocationArgs {
     pub(super) connection: ConnectionArgs,
 }
 
-/// What `--context` and `--server` mean to a command.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EnsembleRole {
-    /// They name the source of the history.
-    Source,
-    /// They name the ensemble that is changed, which is the source only where there are no files.
-    Target,
-}
-
 impl LocationArgs {
-    /// Options take precedence over the files that `zooid serve` would use, and those over the current context.
-    pub(super) fn resolve(&self, role: EnsembleRole) -> anyhow::Result<HistorySource> {
+    /// Files are read if an option names them, or if nothing selects an ensemble.
+    pub(super) fn resolve(&self) -> anyhow::Result<HistorySource> {
         let files = [&self.config, &self.data_dir, &self.log_dir];
-        if files.iter().any(|it| it.is_some()) || self.backup.is_some() {
-            return self.files().map(HistorySource::Files);
-        }
-        let is_named = self.names_ensemble();
-        if self.http_server.is_some() || is_named && role == EnsembleRole::Source {
-            return self.ensemble();
-        }
-        let is_selected = self.connection.selects_ensemble();
-        match self.files() {
-            Ok(files) if files.has_history() => {
-                // A script has always read these files without a message.
-                if is_selected && role == EnsembleRole::Source && io::stderr().is_terminal() {
-                    let dir = files.sources.data_dir.clone().unwrap_or_default();
-                    print_error(&format!(
-                        "zooid: reading the files in {}: pass --context to read from an ensemble instead",
-                        shown(&dir.to_string_lossy())
-                    ));
-                }
-                Ok(HistorySource::Files(files))
-            }
-            Ok(_) if is_selected => self.ensemble(),
-            files => files.map(HistorySource::Files),
+        let names_files = files.iter().any(|it| it.is_some()) || self.backup.is_some();
+        match !names_files
+            && (self.http_server.is_some()
+                || self.names_ensemble()
+                || self.connection.selects_ensemble())
+        {
+            true => self.ensemble(),
+            false => self.files().map(HistorySource::Files),
         }
     }
 

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::ensure;
 use clap::Args;
 use jiff::Timestamp;
 use zooid_backup::PointInTime;
@@ -14,7 +15,7 @@ use super::clients::ClientNames;
 use super::format::{Entry, Format};
 use super::location::LocationArgs;
 use super::patch::PatchFormatter;
-use super::source::{HistorySource, Wanted, warn_of_hidden_nodes};
+use super::source::{HistorySource, warn_of_hidden_nodes};
 use super::stdout;
 use crate::terminal::output::print_error;
 
@@ -31,11 +32,13 @@ const COMMIT_WINDOW_MS: i64 = 10_000;
 ///
 /// It reads a server's files, or asks a member of the selected context over HTTP. The newest change comes first. In
 /// the files of an ensemble member, the last few changes may not be committed yet. An administrator, as with --config,
-/// also sees the address and the users of each client.
+/// also sees the address and the users of each client. If the history does not cover the period of --since or --until, it
+/// prints what there is, and exits with 1.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid log /app/config                         every change of a node
   zooid log /app -r --since 2h                  a subtree, in the last two hours
+  zooid log /app --deleted --oneline            what was deleted below a node
   zooid log -n 20 --oneline                     the last 20 changes of any node
   zooid log /app -r --json | jq -r .session     one JSON object per line")]
 pub(crate) struct LogArgs {
@@ -44,6 +47,9 @@ pub(crate) struct LogArgs {
     /// Include its descendants.
     #[arg(short, long)]
     recursive: bool,
+    /// List only the deletions of the node and its descendants.
+    #[arg(long)]
+    deleted: bool,
     /// List changes after this point in time: 14:03, "2026-12-24 14:03", 2h or a zxid.
     #[arg(long, value_name = "MOMENT")]
     since: Option<PointInTime>,
@@ -72,13 +78,11 @@ pub(crate) struct LogArgs {
 pub(super) fn run(args: &LogArgs, source: &HistorySource) -> anyhow::Result<ExitCode> {
     let query = Query::Log {
         path: source.path(args.path.as_deref().unwrap_or(source.root()))?,
-        is_recursive: args.recursive || args.path.is_none(),
+        is_recursive: args.recursive || args.deleted || args.path.is_none(),
         since: args.since.unwrap_or(PointInTime::Zxid(0)),
         until: args.until,
-    };
-    let wanted = Wanted {
-        data: !args.oneline,
         max_count: args.max_count,
+        only_deletions: args.deleted,
     };
     let format = Format {
         patch: PatchFormatter::new(),
@@ -106,14 +110,19 @@ pub(super) fn run(args: &LogArgs, source: &HistorySource) -> anyhow::Result<Exit
         max_count: args.max_count.unwrap_or(usize::MAX),
         ..NewestEntries::default()
     };
-    let mut newest_ms = 0;
-    let walked = source.run(&query, wanted, &mut |record| {
+    let (mut newest_ms, mut total, mut since_gap) = (0, 0, None);
+    let walked = source.run(&query, !args.oneline, &mut |record| {
         let entry = match record {
             Record::Transaction(transaction) => {
                 newest_ms = transaction.time_ms;
+                since_gap = since_gap.map(|count| count + 1);
+                total += 1;
                 format.transaction(transaction)
             }
-            Record::Gap { after, upto } => format.gap(after, upto),
+            Record::Gap { after, upto } => {
+                since_gap = Some(0);
+                format.gap(after, upto)
+            }
             _ => return Ok(()),
         };
         if is_streamed && newest.bytes + entry.body.len() > STREAMED_BATCH_BYTES {
@@ -137,13 +146,29 @@ pub(super) fn run(args: &LogArgs, source: &HistorySource) -> anyhow::Result<Exit
             "zooid: {omitted} older changes were omitted: use {advice}--since and --until"
         ));
     }
-    if let Some(start) = summary.history_start {
-        print_error(&format!(
-            "zooid: the available history starts at {start:#x}{}",
-            source.backup_hint()
-        ));
-    }
     warn_of_hidden_nodes(&summary);
+    // What is missing before the newest changes does not matter if only those are wanted.
+    let is_wanted = |later: usize| args.max_count.is_none_or(|count| later < count);
+    let start = summary.history_start.filter(|_| is_wanted(total));
+    if let Some(start) = start {
+        print_error(&format!("zooid: {start}{}", source.backup_hint()));
+    }
+    let reaches_too_far = start.is_some_and(|start| match args.until {
+        _ if args.since.is_some() => true,
+        PointInTime::Zxid(zxid) => zxid <= start.zxid,
+        PointInTime::Time(ms) => start.time_ms.is_some_and(|start| ms < start),
+        PointInTime::Latest => false,
+    });
+    ensure!(
+        !reaches_too_far,
+        "the log is incomplete: the period begins before the available history"
+    );
+    let must_be_whole = args.since.is_some() || source.files().is_none();
+    ensure!(
+        !(must_be_whole && since_gap.is_some_and(is_wanted)),
+        "the log is incomplete: the history has a gap{}",
+        source.backup_hint()
+    );
     Ok(ExitCode::SUCCESS)
 }
 

@@ -13,13 +13,14 @@ mod patch;
 mod show;
 mod source;
 mod undo;
+mod undo_subtree;
+mod undo_target;
 
 use crate::terminal::output::stdout;
 use std::io::{self};
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use location::EnsembleRole;
 
 /// The history commands.
 #[derive(Subcommand)]
@@ -32,14 +33,14 @@ pub(crate) enum HistoryCommand {
 
 /// Runs a command. A closed pipe, as after `head`, is not an error.
 pub(crate) fn run(command: HistoryCommand) -> anyhow::Result<ExitCode> {
-    let (location, role) = match &command {
-        HistoryCommand::Log(args) => (&args.location, EnsembleRole::Source),
-        HistoryCommand::Show(args) => (&args.location, EnsembleRole::Source),
-        HistoryCommand::Diff(args) => (&args.location, EnsembleRole::Source),
-        HistoryCommand::Undo(args) => (&args.location, EnsembleRole::Target),
+    let location = match &command {
+        HistoryCommand::Log(args) => &args.location,
+        HistoryCommand::Show(args) => &args.location,
+        HistoryCommand::Diff(args) => &args.location,
+        HistoryCommand::Undo(args) => &args.location,
     };
     let _watchdog = location.memory.watch(1);
-    let source = location.resolve(role)?;
+    let source = location.resolve()?;
     let result = match &command {
         HistoryCommand::Log(args) => log::run(args, &source),
         HistoryCommand::Show(args) => show::run(args, &source),

@@ -17,7 +17,7 @@ use super::format::Format;
 use super::json::NodeAtJson;
 use super::location::LocationArgs;
 use super::patch::{PatchFormatter, safe, text};
-use super::source::{HistorySource, Wanted, warn_of_hidden_nodes};
+use super::source::{HistorySource, warn_of_hidden_nodes};
 use super::stdout;
 use crate::terminal::text::shown;
 
@@ -80,7 +80,7 @@ pub(super) fn run(args: &ShowArgs, source: &HistorySource) -> anyhow::Result<Exi
         depth,
     };
     let (mut out, mut is_found) = (stdout(), false);
-    let summary = source.run(&query, Wanted::data(!args.list), &mut |record| {
+    let summary = source.run(&query, !args.list, &mut |record| {
         if let Record::Node(node) = record {
             is_found = true;
             write_node(&mut out, args, &node)?;
@@ -160,7 +160,7 @@ fn transaction(args: &ShowArgs, source: &HistorySource, zxid: i64) -> anyhow::Re
         json: args.json,
     };
     let mut entry = None;
-    let summary = source.run(&Query::Transaction { zxid }, Wanted::ALL, &mut |record| {
+    let summary = source.run(&Query::Transaction { zxid }, true, &mut |record| {
         if let Record::Transaction(transaction) = record {
             entry = Some(format.transaction(transaction));
         }

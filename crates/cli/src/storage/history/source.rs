@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use zooid_config::Config;
 use zooid_history::{
-    AuditIndex, NoHistoryError, Query, QuerySummary, Record, ReplayResult, ReplaySource, Sources,
-    TransactionNotFound,
+    Answer, AuditIndex, NoHistoryError, Query, QuerySummary, Record, ReplayResult, ReplaySource,
+    Sources, TransactionNotFound, ask_members,
 };
-use zooid_link::{SourceEndpoints, get_json};
+use zooid_link::{SourceEndpoints, get_json, get_json_from_others};
 use zooid_model::api::sessions::Sessions;
 use zooid_tree::visit::is_below;
 
@@ -50,29 +50,12 @@ pub(super) struct RemoteEnsemble {
     pub(super) chroot: String,
 }
 
-/// What a command will print, so that a member need not send more.
-#[derive(Clone, Copy)]
-pub(super) struct Wanted {
-    pub(super) data: bool,
-    /// The number of the newest records of a log.
-    pub(super) max_count: Option<usize>,
-}
-
-impl Wanted {
-    pub(super) const ALL: Wanted = Wanted::data(true);
-
-    pub(super) const fn data(data: bool) -> Wanted {
-        let max_count = None;
-        Wanted { data, max_count }
-    }
-}
-
 impl HistorySource {
-    /// Passes the records of a query to `visit`. Local files yield them all, whatever is wanted.
+    /// Passes the records of a query to `visit`. Without `with_data`, a member omits the data of nodes.
     pub(super) fn run(
         &self,
         query: &Query,
-        wanted: Wanted,
+        with_data: bool,
         visit: &mut dyn FnMut(Record) -> anyhow::Result<()>,
     ) -> anyhow::Result<QuerySummary> {
         match self {
@@ -81,19 +64,25 @@ impl HistorySource {
                 ReplaySource::of_files(&files.sources).run(query, None, visit)
             }
             HistorySource::Ensemble(ensemble) => {
-                let result = ensemble.replay(query, wanted)?;
-                let summary = result.summary();
-                warn_of_unnamed_clients(&result.unavailable);
-                for record in result.records {
-                    visit(
-                        record
-                            .decode()
-                            .context("the member sent a malformed record")?,
-                    )?;
-                }
+                let ask = &mut |query: &Query, skipped: &[usize]| {
+                    ensemble.replay(query, with_data, skipped)
+                };
+                let Answer { records, summary } =
+                    ask_members(query, ensemble.members.servers.len(), ask)?;
+                records.into_iter().try_for_each(visit)?;
                 Ok(summary)
             }
         }
+    }
+
+    /// Collects the records of a query, with their data.
+    pub(super) fn answer(&self, query: &Query) -> anyhow::Result<Answer> {
+        let mut records = Vec::new();
+        let summary = self.run(query, true, &mut |record| {
+            records.push(record);
+            Ok(())
+        })?;
+        Ok(Answer { records, summary })
     }
 
     pub(super) fn files(&self) -> Option<&LocalFiles> {
@@ -166,15 +155,6 @@ impl HistorySource {
 }
 
 impl LocalFiles {
-    /// Whether the data directory has a snapshot or a log that this user can list.
-    pub(super) fn has_history(&self) -> bool {
-        let files = &zooid_store::OsFileSystem;
-        self.sources.dirs().is_some_and(|dirs| {
-            dirs.snapshots(files).is_ok_and(|all| !all.is_empty())
-                || dirs.logs(files).is_ok_and(|all| !all.is_empty())
-        })
-    }
-
     /// Fails if the query loads the whole tree, and that does not fit in memory.
     fn require_memory(&self, query: &Query) -> anyhow::Result<()> {
         let is_whole_tree = query.selection().is_some_and(|it| it.is_all());
@@ -186,17 +166,32 @@ impl LocalFiles {
 }
 
 impl RemoteEnsemble {
-    fn replay(&self, query: &Query, wanted: Wanted) -> anyhow::Result<ReplayResult> {
+    fn replay(
+        &self,
+        query: &Query,
+        with_data: bool,
+        skipped: &[usize],
+    ) -> anyhow::Result<(usize, Answer)> {
         let mut parameters = query.to_parameters();
-        parameters.push(("data", wanted.data.to_string()));
-        parameters.extend(wanted.max_count.map(|count| ("limit", count.to_string())));
+        parameters.push(("data", with_data.to_string()));
         let request = ("/v1/replay", &parameters[..]);
-        block_on(get_json(&self.members, request, REPLAY_TIMEOUT))?.map_err(|error| {
-            anyhow!(
-                "reading the history over HTTP: {}",
-                shown(&format!("{error:#}"))
-            )
-        })
+        let result = block_on(get_json_from_others(
+            &self.members,
+            skipped,
+            request,
+            REPLAY_TIMEOUT,
+        ))?;
+        let (member, result): (_, ReplayResult) =
+            result.map_err(|error| anyhow!(shown(&format!("{error:#}"))))?;
+        warn_of_unnamed_clients(&result.unavailable);
+        let summary = result.summary();
+        let records: Result<_, _> = result
+            .records
+            .into_iter()
+            .map(|record| record.decode())
+            .collect();
+        let records = records.context("the member sent a malformed record")?;
+        Ok((member, Answer { records, summary }))
     }
 
     /// Returns whether the ensemble lists a live session.

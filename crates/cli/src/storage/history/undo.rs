@@ -1,53 +1,59 @@
-//! `zooid undo`: reverts a transaction, or names the restore that can.
+//! `zooid undo`: reverts a transaction, or names the command that can.
 
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use anyhow::{anyhow, bail, ensure};
 use clap::Args;
-use tokio::time::{sleep, timeout};
+use serde_json::json;
 use zooid_backup::PointInTime;
-use zooid_client::{Client, Options};
-use zooid_history::undo::{EnsembleMatch, UndoError, UndoPlan, UndoResult};
+use zooid_client::Client;
+use zooid_history::undo::{UndoError, UndoPlan, UndoResult};
 use zooid_history::{ChangeKind, Query};
-use zooid_options::{Connection, SettingOrigin};
+use zooid_model::id::HexId;
 use zooid_tree::visit::is_below;
 
 use super::location::LocationArgs;
 use super::patch::{PatchFormatter, kind_name};
-use super::source::{HistorySource, RemoteEnsemble, Wanted};
-use crate::shared::target::{Reach, Target};
-use crate::terminal::output::{print, print_error};
+use super::source::HistorySource;
+use super::undo_subtree::{self, SubtreeRequest};
+use super::undo_target::UndoTarget;
+use crate::terminal::causes::read_only_cause;
+use crate::terminal::outcome::OutputFormat;
+use crate::terminal::output::print_error;
 use crate::terminal::text::shown;
-
-/// How long closing the session may take.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A member may list a new session later than the one that created it.
-const SESSION_LOOKUPS: usize = 10;
-const SESSION_LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The number of restore commands that a message lists.
 const MAX_ADVISED_COMMANDS: usize = 10;
 
-/// Revert a transaction with a new one.
+/// Revert a transaction, or bring back a deleted subtree.
 ///
-/// Nodes that it created are deleted, deleted nodes are created again, and data and ACLs are set back. The revert is
+/// Nodes that the transaction created are deleted, deleted nodes are created again, and data and ACLs are set back. The revert is
 /// atomic: if a later transaction changed one of the nodes, nothing is written and the exit code is 1. The old values
 /// come from the server's files or, without files, from a member over HTTP. The new transaction is an ordinary write,
 /// which clients see. ACLs must allow it, unless you are an administrator, as with --config.
+///
+/// Given a path, it creates the persistent nodes again that were deleted together with that node, by one client or by a
+/// script. This can take several transactions, and can be repeated.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zooid log /app -r -c zoo.cfg                           find the transaction
   zooid undo 0x100000005 --dry-run -c zoo.cfg            preview the revert
   zooid undo 0x100000005 -c zoo.cfg                      revert all of it
-  zooid undo 0x100000005 --path /app/config -c zoo.cfg   revert a part of it")]
+  zooid undo 0x100000005 --path /app/config -c zoo.cfg   revert a part of it
+  zooid undo /app --dry-run -c zoo.cfg                   list the nodes of a deleted subtree
+  zooid undo /app --since 1h -c zoo.cfg                  bring back all that was deleted there")]
 pub(crate) struct UndoArgs {
-    /// The transaction, as zooid log prints it.
-    #[arg(value_name = "ZXID")]
-    transaction: PointInTime,
+    /// The transaction, as zooid log prints it, or the root of a subtree.
+    #[arg(value_name = "ZXID|PATH", value_parser = subject)]
+    subject: Subject,
+    /// With a path: bring back all nodes of the subtree that were deleted after this point in time.
+    #[arg(long, value_name = "MOMENT")]
+    since: Option<PointInTime>,
+    /// With a path: also set back the data and ACLs of the nodes that exist again.
+    #[arg(long)]
+    force: bool,
     /// Revert only this subtree. Can be repeated.
     #[arg(long = "path", value_name = "PATH")]
     paths: Vec<String>,
@@ -58,59 +64,72 @@ pub(crate) struct UndoArgs {
     #[arg(long)]
     assume_same_ensemble: bool,
     #[command(flatten)]
+    format: OutputFormat,
+    #[command(flatten)]
     pub(super) location: LocationArgs,
 }
 
+#[derive(Clone)]
+enum Subject {
+    Transaction(i64),
+    Subtree(String),
+}
+
+fn subject(text: &str) -> Result<Subject, String> {
+    match text.parse() {
+        _ if text.starts_with('/') => Ok(Subject::Subtree(text.to_owned())),
+        Ok(PointInTime::Zxid(zxid)) => Ok(Subject::Transaction(zxid)),
+        _ => Err("it is not a zxid, such as 0x100000005, or a path".to_owned()),
+    }
+}
+
 pub(super) fn run(args: &UndoArgs, source: &HistorySource) -> anyhow::Result<ExitCode> {
-    let PointInTime::Zxid(zxid) = args.transaction else {
-        bail!("{} is not a zxid, such as 0x100000005", args.transaction);
+    let zxid = match &args.subject {
+        Subject::Transaction(zxid) => *zxid,
+        Subject::Subtree(path) => {
+            ensure!(
+                args.paths.is_empty(),
+                "--path selects a part of a transaction: name the subtree alone"
+            );
+            let request = SubtreeRequest {
+                root: source.path(path)?,
+                since: args.since,
+                overwrites: args.force,
+                is_dry_run: args.dry_run,
+                assumes_same: args.assume_same_ensemble,
+                format: args.format,
+            };
+            return undo_subtree::run(&request, source, &args.location);
+        }
     };
+    ensure!(
+        args.since.is_none() && !args.force,
+        "--since and --force apply to a path, not to a transaction"
+    );
     let paths = args.paths.iter().map(|path| source.path(path));
     let paths = paths.collect::<Result<_, _>>()?;
-    let mut records = Vec::new();
-    source.run(&Query::Undo { zxid, paths }, Wanted::ALL, &mut |record| {
-        records.push(record);
-        Ok(())
-    })?;
-    let undo = UndoPlan::from_records(zxid, records)?;
+    let undo = UndoPlan::from_records(zxid, source.answer(&Query::Undo { zxid, paths })?.records)?;
     if undo.changes().len() == 0 {
         bail!(
             "transaction {zxid:#x} changed no such node: `zooid show {zxid:#x}` prints what it did"
         );
     }
-    let config_file = source.files().and_then(|it| it.config_file.as_deref());
-    let target = Target::of(config_file, None, &args.location.connection)?;
-    let mut connection = target.resolve(Reach::LocalFirst)?;
-    // The log is local, while the current context can be any ensemble.
-    if source.files().is_some() && connection.servers_origin == SettingOrigin::Context {
+    let target = UndoTarget::resolve(source, &args.location)?;
+    if let Some(chroot) = &target.chroot
+        && let Some(outside) = undo.changes().find(|it| !is_below(&it.path, chroot))
+    {
         bail!(
-            "the current context ({}) may not be the ensemble that wrote this log: name the ensemble with --context or --server",
-            connection.servers
+            "cannot revert {zxid:#x}: {} is outside the chroot {chroot}. To revert only the part inside, add --path {chroot}",
+            shown(&outside.path)
         );
     }
-    if let Some(chroot) = connection.chroot() {
-        let servers = connection.servers.trim_end_matches(chroot).to_owned();
-        if source.files().is_some() {
-            bail!(
-                "the log has absolute paths, so the chroot {chroot} cannot apply: use --server {servers}/"
-            );
-        }
-        if let Some(outside) = undo.changes().find(|it| !is_below(&it.path, chroot)) {
-            bail!(
-                "cannot revert {zxid:#x}: {} is outside the chroot {chroot}. To revert only the part inside, add --path {chroot}",
-                shown(&outside.path)
-            );
-        }
-        connection.servers = servers;
-    }
-    let ensemble = match target.selecting_file() {
-        Some(file) => format!("--config {}", quoted(&file.to_string_lossy())),
-        None => format!("--into {}", quoted(&connection.servers)),
-    };
-    let advice = restore_advice(&undo, source, &ensemble);
+    let advice = restore_advice(&undo, source, &target);
     let failed = |error: UndoError| {
         let next = match error {
-            UndoError::Client(error) => return error.into(),
+            UndoError::Client(error) => match read_only_cause(&error) {
+                "" => return error.into(),
+                cause => return anyhow!("{}{cause}", shown(&error.to_string())),
+            },
             UndoError::Membership => ": use `zooid cli reconfig`",
             UndoError::NoAuth(_) => ": authenticate with --auth SCHEME:ID",
             UndoError::Conflicts(_) => "",
@@ -125,9 +144,25 @@ pub(super) fn run(args: &UndoArgs, source: &HistorySource) -> anyhow::Result<Exi
         )
     };
     undo.validate().map_err(failed)?;
-    let reverted = crate::shared::executor::block_on(execute(&undo, source, &connection, args))??
+    let work = async |client: &Client| match args.dry_run {
+        true => undo.check(client).await.map(|()| None),
+        false => undo.apply(client).await.map(Some),
+    };
+    let reverted = target
+        .run((source, &undo), args.assume_same_ensemble, work)?
         .map_err(failed)?;
-    print(&report(&undo, zxid, reverted.as_ref()))?;
+    let changes = undo
+        .changes()
+        .filter(|it| it.kind() != ChangeKind::Transient);
+    let details = json!({
+        "zxid": reverted.as_ref().and_then(|it| it.zxid).map(HexId),
+        "changes": Vec::from_iter(changes.map(|it| json!({"path": it.path, "change": kind_name(it.kind())}))),
+    });
+    args.format.print(
+        reverted.is_some(),
+        details,
+        &report(&undo, zxid, reverted.as_ref()),
+    )?;
     if let Some(series) = undo.series() {
         print_error(&format!(
             "zooid: warning: {zxid:#x} is only one of {} transactions that deleted the {} nodes of {}{advice}",
@@ -154,58 +189,6 @@ pub(super) fn run(args: &UndoArgs, source: &HistorySource) -> anyhow::Result<Exi
         .iter()
         .for_each(|failure| print_error(&format!("zooid: {failure}")));
     Ok(ExitCode::from(u8::from(!failures.is_empty())))
-}
-
-/// The outer error is a failure to connect, or the wrong ensemble. A dry run yields `None`.
-async fn execute(
-    undo: &UndoPlan,
-    source: &HistorySource,
-    connection: &Connection,
-    args: &UndoArgs,
-) -> anyhow::Result<Result<Option<UndoResult>, UndoError>> {
-    let options = Options {
-        patience: Duration::ZERO,
-        ..Options::default()
-    };
-    let client = connection.connect(options).await?;
-    let servers = &connection.servers;
-    let identified = match source {
-        HistorySource::Files(files) => undo.identify(&client, &files.sources).await,
-        HistorySource::Ensemble(ensemble) => identify_remote(undo, &client, ensemble).await,
-    };
-    let result = match identified {
-        Ok(EnsembleMatch::Different(path)) => Err(anyhow!(
-            "the ensemble at {servers} did not write this history: its node {} differs from the logged one. Check --server and the history location",
-            shown(&path)
-        )),
-        Ok(EnsembleMatch::Unknown) if !args.assume_same_ensemble => Err(anyhow!(
-            "cannot verify that the ensemble at {servers} wrote this history, because they have no node in common. If it did, add --assume-same-ensemble"
-        )),
-        Err(error) => Err(error),
-        Ok(_) if args.dry_run => Ok(undo.check(&client).await.map(|()| None)),
-        Ok(_) => Ok(undo.apply(&client).await.map(Some)),
-    };
-    let _ = timeout(CLOSE_TIMEOUT, client.close()).await;
-    result
-}
-
-/// The HTTP ports and the client ports belong to one ensemble if they agree on a node, or on this client's session.
-async fn identify_remote(
-    undo: &UndoPlan,
-    client: &Client,
-    ensemble: &RemoteEnsemble,
-) -> anyhow::Result<EnsembleMatch> {
-    match undo.identify_by_nodes(client).await? {
-        EnsembleMatch::Unknown => {}
-        found => return Ok(found),
-    }
-    for _ in 0..SESSION_LOOKUPS {
-        if ensemble.has_session(client.credentials().id).await? {
-            return Ok(EnsembleMatch::Same);
-        }
-        sleep(SESSION_LOOKUP_INTERVAL).await;
-    }
-    Ok(EnsembleMatch::Unknown)
 }
 
 fn report(undo: &UndoPlan, zxid: i64, reverted: Option<&UndoResult>) -> String {
@@ -242,8 +225,8 @@ fn report(undo: &UndoPlan, zxid: i64, reverted: Option<&UndoResult>) -> String {
     out
 }
 
-/// A suffix with the `zooid restore` commands that bring the nodes back. It is empty if all were ephemeral.
-fn restore_advice(undo: &UndoPlan, source: &HistorySource, ensemble: &str) -> String {
+/// A suffix with the commands that bring the nodes back. It is empty if all were ephemeral.
+fn restore_advice(undo: &UndoPlan, source: &HistorySource, target: &UndoTarget) -> String {
     let scope = undo.restore_scope();
     if scope.roots.is_empty() {
         return String::new();
@@ -252,30 +235,49 @@ fn restore_advice(undo: &UndoPlan, source: &HistorySource, ensemble: &str) -> St
         let word = |path: &Path| format!(" {flag} {}", quoted(&path.to_string_lossy()));
         path.as_deref().map(word).unwrap_or_default()
     };
+    let files = source.files().map(|files| &files.sources);
+    let directories =
+        files.map(|it| path("--data-dir", &it.data_dir) + &path("--log-dir", &it.log_dir));
+    let backup = files.and_then(|it| {
+        Some(format!(
+            " --backup {}{}",
+            quoted(it.backup.as_ref()?),
+            path("--key-file", &it.key_file)
+        ))
+    });
+    let (config, servers) = (
+        target.config_file.as_deref().map(quoted),
+        quoted(&target.connection.servers),
+    );
+    let only_deleted = undo.changes().all(|it| it.kind() == ChangeKind::Created);
     let mut place = "with the same connection options";
-    let source = match source.files().map(|files| &files.sources) {
-        Some(sources) => match &sources.backup {
-            Some(backup) if !sources.has_local_snapshot(scope.zxid) => {
-                format!(
-                    " --backup {}{}",
-                    quoted(backup),
-                    path("--key-file", &sources.key_file)
-                )
-            }
-            _ => path("--data-dir", &sources.data_dir) + &path("--log-dir", &sources.log_dir),
-        },
-        None => {
+    let options = if only_deleted {
+        let ensemble = match (config, directories) {
+            (Some(file), _) => format!(" --config {file}"),
+            (None, Some(directories)) => format!(" --server {servers}{directories}"),
+            (None, None) => String::new(),
+        };
+        ensemble + &backup.unwrap_or_default()
+    } else {
+        let backup = backup.filter(|_| files.is_some_and(|it| !it.has_local_snapshot(scope.zxid)));
+        let source = backup.or(directories).unwrap_or_else(|| {
             place = "with the same connection options, on a member's host or with a --backup";
             " --data-dir DATA_DIR".to_owned()
-        }
+        });
+        config.map_or(format!(" --into {servers}"), |file| {
+            format!(" --config {file}")
+        }) + &source
     };
     let mut advice = format!(". To restore the persistent nodes, run this {place}:");
     for root in scope.roots.iter().take(MAX_ADVISED_COMMANDS) {
         let (at, root) = (scope.zxid, quoted(root));
-        let _ = write!(
-            advice,
-            "\n  zooid restore {ensemble}{source} --at {at:#x} --path {root} --keep-new"
-        );
+        let _ = match only_deleted {
+            true => write!(advice, "\n  zooid undo {root} --since {at:#x}{options}"),
+            false => write!(
+                advice,
+                "\n  zooid restore{options} --at {at:#x} --path {root} --keep-new"
+            ),
+        };
     }
     if let Some(more @ 1..) = scope.roots.len().checked_sub(MAX_ADVISED_COMMANDS) {
         let _ = write!(

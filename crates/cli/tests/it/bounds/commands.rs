@@ -79,10 +79,30 @@ const JSON_RUNS: &[(&str, &str)] = &[
         "--server {} --connections 1 --keys 1 --warm-up 0 --seconds 50ms",
     ),
     ("rm", "/a"),
+    ("undo", "/a -c zoo.cfg"),
+    ("admin add", "ann -c zoo.cfg"),
+    ("admin remove", "ann -c zoo.cfg"),
+    ("limit set", "ip:192.0.2.1 --block -c zoo.cfg"),
+    ("limit remove", "ip:192.0.2.1 -c zoo.cfg"),
+    ("session close", "0x1 -c zoo.cfg"),
+    ("context add", "own --server {}"),
+    ("context use", "own"),
+    ("context current", ""),
+    ("context remove", "own"),
+    ("tls init", "--member zk1"),
+    ("tls check", "tls/ca.pem"),
+    ("backup keygen", "backup.key"),
+    ("init", "zk1 zk2 zk3"),
 ];
 
-/// Their `--json` needs an ensemble, which the `operators` and `members` suites have.
-const NEEDS_ENSEMBLE: [&str; 5] = [
+/// Their `--json` needs an ensemble, which the `operators`, `members` and `link` suites have.
+const NEEDS_ENSEMBLE: &[&str] = &[
+    "leave",
+    "reset",
+    "truncate",
+    "link verify",
+    "link switch",
+    "link promote",
     "transfer-leader",
     "member list",
     "member add",

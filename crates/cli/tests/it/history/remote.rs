@@ -112,7 +112,7 @@ async fn a_context_gives_the_same_output_as_the_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_take_precedence_over_the_current_context() {
+async fn the_current_context_outranks_a_nearby_directory() {
     let (mut fixture, _client) = start(42).await;
     let no_source = fixture.run_remotely("log --data-dir none");
     assert!(
@@ -122,7 +122,8 @@ async fn files_take_precedence_over_the_current_context() {
     fixture.stop();
     fails(&fixture, "log /app", &format!("http://{}: ", fixture.http));
     fs::rename(fixture.path("data"), fixture.path("workstation/data")).unwrap();
-    let local = succeeds(&fixture, "log /app");
+    fails(&fixture, "log /app", "no member served");
+    let local = succeeds(&fixture, "log /app --data-dir data");
     assert!(
         local.stdout.contains("created /app") && local.stderr.is_empty(),
         "{local:?}"
@@ -341,4 +342,149 @@ async fn only_an_administrator_sees_the_client_and_its_name_stays_text() {
         (Some(0), ""),
         "{offline:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_period_before_the_history_is_an_error_that_names_its_start() {
+    let (mut fixture, client) = start(51).await;
+    succeeds(&fixture, "log /app --since 1h");
+    client.close().await;
+    fixture.start(SUPER_DIGEST);
+    let client = fixture.client().await;
+    create(&client, "/app/new", "", Persistent).await;
+    for prefix in ["log.", "snapshot."] {
+        fixture
+            .files(prefix)
+            .iter()
+            .rev()
+            .skip(1)
+            .for_each(|file| fs::remove_file(file).unwrap());
+    }
+    fails(&fixture, "show /app@1h", "history starts at");
+    for period in ["--since 1h", "--since 0x0", "--until 0x1"] {
+        let output = fixture.run_remotely(&format!("log /app -r {period}"));
+        assert!(
+            output.code == Some(1) && output.stderr.contains("history starts at"),
+            "{output:?}"
+        );
+    }
+    let notice = succeeds(&fixture, "log /app -r").stderr;
+    let start = notice
+        .split(['(', ')'])
+        .nth(1)
+        .unwrap()
+        .replacen(' ', "T", 1)
+        .replace(' ', "");
+    succeeds(&fixture, &format!("log /app -r --since {start}"));
+    assert_eq!(succeeds(&fixture, "log /app -r -n 1 --since 1h").stderr, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_newest_changes_are_those_that_the_caller_may_read() {
+    let (fixture, client) = start(52).await;
+    let (bob, private) = bob(&fixture).await;
+    create(&client, "/app/open", "", Persistent).await;
+    for number in 0..20 {
+        bob.create(&format!("/app/{number}"), "", &private, Persistent)
+            .await
+            .unwrap();
+    }
+    let log = succeeds(&fixture, "log /app -r -n 2 --oneline").stdout;
+    assert!(
+        log.lines().count() == 2 && log.contains("/app/open"),
+        "{log}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_brings_back_a_subtree_that_a_script_deleted() {
+    let (fixture, client) = start(53).await;
+    // Their data needs several pages.
+    let large = "x".repeat(900_000);
+    let mut paths = Vec::from_iter((0..12).map(|number| format!("/app/big{number}")));
+    for path in &paths {
+        create(&client, path, &large, Persistent).await;
+    }
+    for (path, mode) in [
+        ("/app/box", Container),
+        ("/app/box/a b", Persistent),
+        ("/app/done", Persistent),
+    ] {
+        create(&client, path, path, mode).await;
+    }
+    delete(&client, &["/app/done"]).await;
+    create(&client, "/app/box-2", "", Persistent).await;
+    client.set("/app", "root", None).await.unwrap();
+    let export = "cli export /app";
+    let before = succeeds(&fixture, export).stdout;
+    create(&client, "/app/lock", "", Ephemeral).await;
+    fails(&fixture, "undo /app", "give a period with --since");
+    paths.extend(
+        [
+            "/app/lock",
+            "/app/box/a b",
+            "/app/box",
+            "/app/box-2",
+            "/app",
+        ]
+        .map(str::to_owned),
+    );
+    for path in &paths {
+        delete(&fixture.client().await, &[path]).await;
+    }
+    let listed = succeeds(&fixture, "log /app --deleted --oneline").stdout;
+    assert_eq!(listed.lines().count(), paths.len() + 1, "{listed}");
+    fails(&fixture, "undo /app/box", "first run `zooid undo /app`");
+    let plan = succeeds(&fixture, "undo /app --dry-run").stdout;
+    assert!(
+        plan.starts_with("Would bring back 16 nodes")
+            && client.exists("/app").await.unwrap().is_none(),
+        "{plan}"
+    );
+
+    // An application has created the root again.
+    create(&client, "/app", "", Persistent).await;
+    assert!(succeeds(&fixture, "undo /app").stderr.contains("--force"));
+    assert_eq!(client.get("/app").await.unwrap().0.unwrap(), b"");
+    succeeds(&fixture, "undo /app --force");
+    let without_counter = |export: &str| Vec::from_iter(export.lines().skip(1).map(str::to_owned));
+    assert!(without_counter(&succeeds(&fixture, export).stdout) == without_counter(&before));
+    assert_eq!(client.get("/app").await.unwrap().0.unwrap(), b"root");
+    assert!(
+        succeeds(&fixture, "undo /app --json")
+            .stdout
+            .contains(r#""changed": false"#)
+    );
+    succeeds(&fixture, "undo /app --since 1h");
+    assert!(client.exists("/app/done").await.unwrap().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subtree_with_a_hidden_node_needs_a_reader_of_all() {
+    let (fixture, client) = start(54).await;
+    let (bob, private) = bob(&fixture).await;
+    bob.create("/app/secret", "word", &private, Persistent)
+        .await
+        .unwrap();
+    delete(&client, &["/app/secret", "/app"]).await;
+    fails(&fixture, "undo /app", "may not read");
+    succeeds(&fixture, &format!("undo /app {SUPER}"));
+    assert!(client.get("/app/secret").await.is_err());
+    assert_eq!(bob.get("/app/secret").await.unwrap().0.unwrap(), b"word");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletions_that_may_belong_to_a_subtree_are_named() {
+    let (fixture, client) = start(56).await;
+    create(&client, "/app/a", "", Persistent).await;
+    delete(&fixture.client().await, &["/app/a"]).await;
+    create(&fixture.client().await, "/app/b", "", Persistent).await;
+    delete(&fixture.client().await, &["/app/b", "/app"]).await;
+    let warning = succeeds(&fixture, "undo /app").stderr;
+    assert!(warning.contains("1 more node"), "{warning}");
+    succeeds(
+        &fixture,
+        &format!("undo /app {}", warning.split_once("add ").unwrap().1.trim()),
+    );
+    assert_eq!(client.get_children("/app").await.unwrap().0.len(), 2);
 }

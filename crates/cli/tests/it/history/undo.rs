@@ -1,4 +1,4 @@
-//! `zooid undo`, and the restore commands that it advises.
+//! `zooid undo`, and the commands that it advises.
 
 use zooid_client::CreateMode::{Ephemeral, Persistent, PersistentSequential};
 use zooid_client::{Client, Op, acl};
@@ -19,7 +19,7 @@ fn undo(fixture: &Fixture, zxid: i64) -> Output {
     ))
 }
 
-/// Runs the one restore command that a message advises.
+/// Runs the one command that a message advises.
 fn follow_advice(fixture: &Fixture, output: &Output) {
     let advised: Vec<&str> = output
         .stderr
@@ -118,7 +118,7 @@ async fn one_batch_of_a_recursive_delete_advises_a_restore_of_all() {
 
     let orphan = undo(&fixture, middle);
     assert!(
-        orphan.code == Some(1) && orphan.stderr.contains("zooid restore"),
+        orphan.code == Some(1) && orphan.stderr.contains("zooid undo /app"),
         "{orphan:?}"
     );
     let output = undo(&fixture, last);

@@ -22,6 +22,12 @@ pub fn committed(shared: &ServerState) -> Option<i64> {
     }
 }
 
+/// The zxid up to which this server's snapshots and log have the transactions that it has applied.
+pub fn stored(shared: &ServerState) -> i64 {
+    let snapshot = shared.feed.state.lock().snapshot;
+    shared.feed.logged.load(Ordering::SeqCst).max(snapshot)
+}
+
 /// A reader of the committed transactions.
 pub struct CommitFeedReader {
     shared: Arc<ServerState>,

@@ -408,7 +408,7 @@ impl BaseIndex {
                 load(chosen.map_or(i64::MAX, Snapshot::zxid), false)
             }
             SourceStart::Oldest => {
-                let local = storage.oldest_local_snapshot()?;
+                let local = storage.oldest_local_snapshot(0)?;
                 // A backup that was configured late may not reach as far back as the local files. An unreadable
                 // one counts as none.
                 let stored = storage.backup_snapshots().unwrap_or_default();

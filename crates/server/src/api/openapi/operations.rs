@@ -204,12 +204,14 @@ fn changes(document: &mut Document) {
     }
 
     let replay = operation("Replay this member's log, as `zooid log`, `show`, `diff` and `undo` do")
-        .parameter(query("view", one_of(&["log", "transaction", "nodes", "diff", "undo"]), "The default is `log`. `undo` lists all that a revert needs, or fails; it changes nothing."))
+        .parameter(query("view", one_of(&["log", "transaction", "nodes", "diff", "undo", "deleted"]), "The default is `log`. `undo` lists all that a revert needs, or fails; it changes nothing. `deleted` lists the deleted nodes of a subtree."))
         .parameter(query("path", array_of(string()), "The node or subtree. The default is `/`. Only `undo` accepts several."))
         .parameter(query("depth", one_of(&["node", "children", "subtree"]), "For `log` and `nodes`. The default is `node`."))
-        .parameter(query("from", string(), "The start of a `log` or `diff`: a zxid, or Unix milliseconds."))
+        .parameter(query("from", string(), "The start of a `log`, `diff` or `deleted`: a zxid, or Unix milliseconds."))
         .parameter(query("at", string(), "The point in time, the end of a range, or the transaction. The default is `latest`."))
         .parameter(query("limit", integer(0, None), "For `log`: only this many of the newest records."))
+        .parameter(query("deletions", boolean(), "For `log`: only the deleted nodes."))
+        .parameter(query("after", string(), "For `deleted`: the last path of the previous page."))
         .parameter(query("data", boolean(), "Includes the data of nodes. The default is true."))
         .response("200", document.json::<ReplayResult>("The records that the caller may read"))
         .response("422", document.problem("The replay exceeds a limit of memory, time or response size"));

@@ -31,7 +31,7 @@ use axum::{Extension, Router};
 use backups::BackupListingCache;
 use elections::EpochCache;
 use history::SearchCheckpoints;
-use history::replay::{self, BudgetGuard, ReplayRequest};
+use history::replay::{self, BudgetGuard, Horizon, ReplayRequest};
 use members::MembersView;
 use peer_clients::{PeerClientCache, PeerClients};
 use serde::Serialize;
@@ -291,16 +291,16 @@ async fn show_replay(
     context: RequestContext,
     Extension(state): Extension<Arc<ViewState>>,
 ) -> Result<Response, Problem> {
-    let known = [&QUERY_PARAMETERS[..], &["limit", "data"]].concat();
+    let known = [&QUERY_PARAMETERS[..], &["data"]].concat();
     let query = Query::with_lists(&context.uri, &known, &["path"])?;
     let request = ReplayRequest {
         query: HistoryQuery::from_parameters(&|name| query.texts(name).collect())
             .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?,
-        max_count: query.number("limit")?.unwrap_or(usize::MAX),
         with_data: query.text("data").is_none() || query.flag("data")?,
     };
+    let horizon = Horizon::of(&context, &request.query).await?;
     let permit = state.file_permit().await?;
-    let guard = BudgetGuard::new(&context.api.server, &request.query)?;
+    let guard = BudgetGuard::new(&context.api.server, &request.query, horizon);
     let budget = guard.0.clone();
     let (context, mut result) = compute(context, move |server, visibility| {
         let _permit = permit;

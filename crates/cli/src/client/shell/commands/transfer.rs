@@ -259,6 +259,7 @@ fn options(args: &Args) -> ShellResult<CopyOptions> {
         deletes: args.has("delete"),
         allowed_deletes: args.number("allow-deletes")?.unwrap_or(0),
         is_dry_run: args.has("dry-run"),
+        keeps_existing: false,
     })
 }
 

@@ -1,21 +1,26 @@
 //! `GET /v1/replay`: answers the queries of `zooid log`, `show`, `diff` and `undo` from this member's snapshots and log.
 
 use super::past_access::PastAccess;
+use crate::api::context::RequestContext;
 use crate::api::problem::Problem;
 use crate::api::second_tree;
 use crate::api::visibility::ReadPermissions;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+use zooid_backup::PointInTime;
 use zooid_history::{
-    BudgetExceeded, Query, ReadAccess, ReplayBudget, ReplayRecord, ReplayResult, ReplaySource,
-    SizeLimit, TransactionNotFound, UnavailablePoint, UndoRefusal,
+    BudgetExceeded, OutdatedHistory, Query, ReadAccess, ReplayBudget, ReplayRecord, ReplayResult,
+    ReplaySource, SizeLimit, TransactionNotFound, UnavailablePoint, UndoRefusal,
 };
 use zooid_http::axum::http::StatusCode;
 use zooid_model::api::json_len;
 use zooid_node::auth::SUPER;
 use zooid_node::{ServingMode, feed};
-use zooid_proto::ErrorCode;
+use zooid_proto::client::SyncRequest;
+use zooid_proto::zxid::counter;
+use zooid_proto::{ErrorCode, OpCode};
 use zooid_runtime::Server;
 use zooid_runtime::resources::memory_limit;
 
@@ -28,31 +33,101 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most bytes of JSON in a response. It is lower on a server with little memory.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
+/// A member that takes longer to reach its leader and write its log leaves the present to the others.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// How much further each search goes back for changes that the caller may read.
+const SEARCH_GROWTH: usize = 8;
+
+fn max_response_bytes() -> usize {
+    memory_limit::at_most(MAX_RESPONSE_BYTES, 32)
+}
+
 /// A parsed request.
 pub(in crate::api::views) struct ReplayRequest {
     pub(in crate::api::views) query: Query,
-    /// For a log: only this many of the newest records are wanted.
-    pub(in crate::api::views) max_count: usize,
     pub(in crate::api::views) with_data: bool,
 }
 
 /// Stops a replay when its request is dropped.
 pub(in crate::api::views) struct BudgetGuard(pub(in crate::api::views) Arc<ReplayBudget>);
 
+/// How far a member's files reach.
+#[derive(Clone, Copy)]
+pub(in crate::api::views) struct Horizon {
+    zxid: i64,
+    /// Whether they have every write that was acknowledged before the request.
+    is_current: bool,
+}
+
+impl Horizon {
+    /// Waits briefly for the files to catch up with the leader, unless they have all that the query needs.
+    pub(in crate::api::views) async fn of(
+        context: &RequestContext,
+        query: &Query,
+    ) -> Result<Horizon, Problem> {
+        let shared = &context.api.server.shared;
+        // An epoch's initial zxid is no transaction, and a member stores all earlier ones before it serves.
+        let stored = |committed: i64| {
+            if counter(committed) == 0 {
+                committed
+            } else {
+                committed.min(feed::stored(shared))
+            }
+        };
+        let known = || {
+            feed::committed(shared)
+                .map(stored)
+                .ok_or_else(|| problem(&OutdatedHistory.into()))
+        };
+        let is_past =
+            matches!((query.end(), known()?), (PointInTime::Zxid(end), zxid) if end <= zxid);
+        let catch_up = async {
+            if context.api.server.is_member() {
+                context
+                    .submit(
+                        OpCode::Sync,
+                        &SyncRequest {
+                            path: Some("/".into()),
+                        },
+                    )
+                    .await
+                    .ok()?;
+            }
+            let committed = feed::committed(shared)?;
+            while stored(committed) < committed {
+                sleep(LOG_POLL_INTERVAL).await;
+            }
+            Some(committed)
+        };
+        let has_quorum = !matches!(
+            shared.service(),
+            ServingMode::NotServing | ServingMode::ReadOnly
+        );
+        if has_quorum
+            && !is_past
+            && let Ok(Some(zxid)) = timeout(SYNC_TIMEOUT, catch_up).await
+        {
+            return Ok(Horizon {
+                zxid,
+                is_current: true,
+            });
+        }
+        Ok(Horizon {
+            zxid: known()?,
+            is_current: false,
+        })
+    }
+}
+
 impl BudgetGuard {
-    /// Grants what the member can spare now. A member without a quorum refuses, because it may lack the latest changes.
+    /// Grants what the member can spare now.
     pub(in crate::api::views) fn new(
         server: &Server,
         query: &Query,
-    ) -> Result<BudgetGuard, Problem> {
-        let has_quorum = !matches!(
-            server.shared.service(),
-            ServingMode::NotServing | ServingMode::ReadOnly
-        );
-        let Some(committed) = feed::committed(&server.shared).filter(|_| has_quorum) else {
-            let why = "this member has no quorum, so its history may be outdated: use another member, or its files";
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, why));
-        };
+        horizon: Horizon,
+    ) -> BudgetGuard {
         let (all, trees) = (
             second_tree::limit_now(&server.shared, MAX_NODES),
             query.trees(),
@@ -62,9 +137,12 @@ impl BudgetGuard {
             bytes: all.bytes / trees as i64,
         };
         let deadline = Instant::now() + REPLAY_TIMEOUT;
-        Ok(BudgetGuard(Arc::new(ReplayBudget::new(
-            size, deadline, committed,
-        ))))
+        BudgetGuard(Arc::new(ReplayBudget::new(
+            size,
+            deadline,
+            horizon.zxid,
+            horizon.is_current,
+        )))
     }
 }
 
@@ -87,16 +165,32 @@ pub(in crate::api::views) fn run(
             require_present_access(server, visibility, root)?;
         }
     }
-    let source = ReplaySource::of_member(&server.dirs, budget);
+    let source = ReplaySource::of_member(&server.dirs, budget, max_response_bytes() / 2);
     let access = PastAccess::new(server, visibility, &source);
     let is_super = visibility.ids().iter().any(|id| id.scheme() == SUPER);
     let access = (!is_super).then_some(&access as &dyn ReadAccess);
-    let mut records = RecordBuffer::new(request);
-    let summary = source.run(&request.query, access, &mut |record| {
-        Ok(records.push(ReplayRecord::encode(record, request.with_data))?)
-    });
-    let mut summary = summary.map_err(|error| problem(&error))?;
-    summary.omitted = records.omitted;
+    let mut query = request.query.clone();
+    let (records, mut summary) = loop {
+        let mut records = RecordBuffer::new(request);
+        let summary = source.run(&query, access, &mut |record| {
+            Ok(records.push(ReplayRecord::encode(record, request.with_data))?)
+        });
+        let summary = summary.map_err(|error| problem(&error))?;
+        let is_short = records
+            .max_count
+            .is_some_and(|count| records.records.len() + records.omitted < count);
+        match &mut query {
+            // The caller may not read some of the newest changes.
+            Query::Log {
+                max_count: Some(count),
+                ..
+            } if is_short && summary.is_cut && summary.history_start.is_none() => {
+                *count = count.saturating_mul(SEARCH_GROWTH);
+            }
+            _ => break (records, summary),
+        }
+    };
+    summary.omitted += records.omitted;
     let records = records.records.into_iter().map(|(record, _)| record);
     Ok(ReplayResult::new(records.collect(), summary))
 }
@@ -151,8 +245,11 @@ impl RecordBuffer {
         RecordBuffer {
             records: VecDeque::new(),
             bytes: 0,
-            max_bytes: memory_limit::at_most(MAX_RESPONSE_BYTES, 32),
-            max_count: matches!(request.query, Query::Log { .. }).then_some(request.max_count),
+            max_bytes: max_response_bytes(),
+            max_count: match request.query {
+                Query::Log { max_count, .. } => Some(max_count.unwrap_or(usize::MAX)),
+                _ => None,
+            },
             omitted: 0,
         }
     }
@@ -183,6 +280,9 @@ fn problem(error: &anyhow::Error) -> Problem {
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why)
     } else if error.is::<TransactionNotFound>() || error.is::<UnavailablePoint>() {
         Problem::new(StatusCode::NOT_FOUND, error.to_string())
+    } else if error.is::<OutdatedHistory>() {
+        let why = "this member has no quorum, or its log is behind, so its history may be outdated: use another member, a past zxid, or its files";
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
     } else if error.is::<UndoRefusal>() {
         let why = format!("cannot revert the transaction: {error}");
         Problem::from(ErrorCode::NoAuth).with_detail(why)
