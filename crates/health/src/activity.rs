@@ -181,7 +181,7 @@ impl MemberActivity {
             role: report.map(|report| report.mode.clone()),
             error: member.report.as_ref().err().map(ToString::to_string),
             is_unknown: member.is_unknown(),
-            lag: report.and_then(|report| survey.lag_of(report)),
+            lag: survey.lag_of(member),
             requests_per_second: rate("packets_received"),
             bytes_in_per_second: rate("bytes_received_count"),
             bytes_out_per_second: rate("response_bytes"),

@@ -5,10 +5,12 @@
 
 pub mod activity;
 mod checks;
+mod collect;
 mod diagnosis;
 mod elections;
 mod ensemble;
 mod finding;
+mod history;
 mod priorities;
 mod quorum;
 pub mod ranking;
@@ -36,12 +38,14 @@ pub use checks::integrity::{explain_data_fault, unexplained_failure};
 pub use checks::resources::has_capacity_alarm;
 pub use checks::whitelist::WHITELIST;
 pub use checks::whitelist::refused_words;
+pub use collect::{Discovery, MemberQueries, collect_reports};
 pub use diagnosis::{AnonymousAccess, Check, CheckOutcome, Diagnosis, DiagnosisInputs};
 pub use elections::last_election;
 pub use elections::{LastElection, Leadership};
 pub use ensemble::{MemberSample, MemberSummary, SIZES, colocated_client_port, lag};
 pub use finding::merge;
 pub use finding::{Finding, Level, merge as merge_findings, worst};
+pub use history::HistorySpan;
 pub use priorities::{LeaderPriorities, leader_priorities};
 pub use quorum::Presence;
 pub use reports::member_facts::{MemberFacts, member_mode};

@@ -10,6 +10,7 @@ use crate::checks::backup::{BackupStatus, backup_health};
 use crate::elections::{LastElection, last_election};
 use crate::ensemble::{MemberSummary, SIZES};
 use crate::finding::Finding;
+use crate::history::HistorySpan;
 use crate::priorities::{LeaderPriorities, leader_priorities};
 use crate::quorum::Presence;
 use crate::survey::Survey;
@@ -26,6 +27,7 @@ pub struct Status<'a> {
     servers: Vec<ServerView>,
     integrity: Integrity,
     backup: Option<BackupStatus>,
+    history: Option<HistorySpan>,
     last_election: Option<LastElection>,
     leader_priorities: Option<LeaderPriorities>,
     sizes: BTreeMap<&'static str, Option<i64>>,
@@ -62,7 +64,7 @@ impl<'a> Status<'a> {
             may_stop: verdict.may_stop,
             may_stop_why: verdict.reason,
             serving: member.report.as_ref().ok().map(|report| ServingStatus {
-                lag: survey.lag_of(report),
+                lag: survey.lag_of(member),
                 data_bytes: report.disk.map(|disk| disk.data_bytes),
                 log_bytes: report.disk.map(|disk| disk.log_bytes),
                 disk_bytes: report.disk.map(|disk| disk.total()),
@@ -77,6 +79,7 @@ impl<'a> Status<'a> {
             servers: survey.server_views(verdict),
             integrity: survey.integrity(),
             backup: backup_health(survey),
+            history: survey.history_span(),
             last_election: last_election(survey),
             leader_priorities: leader_priorities(survey),
             sizes: SIZES.map(|(_, name)| (name, survey.size(name))).into(),

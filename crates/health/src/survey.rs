@@ -161,11 +161,19 @@ impl Survey {
         (membership, ids)
     }
 
-    /// Returns the replication lag of a member. Without a report from the leader, the highest zxid stands in.
-    pub fn lag_of(&self, report: &ServerReport) -> Option<i64> {
+    /// Returns the number of proposals that a follower has not acknowledged, if its leader reports that.
+    pub(crate) fn measured_lag(&self, member: &MemberSample) -> Option<i64> {
+        self.leader_report()?.lags.get(&member.id?).copied()
+    }
+
+    /// Returns the replication lag of a serving member. Where no leader measures it, it is estimated from the zxids, which
+    /// were sampled at different times.
+    pub fn lag_of(&self, member: &MemberSample) -> Option<i64> {
+        let report = member.report.as_ref().ok()?;
         let newest = || self.serving().map(|(_, one)| one.zxid).max();
         let leader = self.leader().map(|(_, leader)| leader.zxid);
-        lag(report, leader.or_else(newest)?)
+        self.measured_lag(member)
+            .or_else(|| lag(report, leader.or_else(newest)?))
     }
 
     /// Returns one of the [`SIZES`] for the whole ensemble.

@@ -17,7 +17,7 @@ use crate::reports::observation::Observation;
 use crate::reports::report::{ProbeFailure, ServerImplementation};
 use crate::survey::Survey;
 
-/// Members are sampled at slightly different times, so a smaller lag is not significant.
+/// A healthy follower can have fewer proposals in flight.
 const MAX_LAG: i64 = 1000;
 
 const ASK_FOR_MEMBERS: &str =
@@ -128,6 +128,7 @@ impl Survey {
         findings.extend(whitelist::missing_metrics(self));
         findings.extend(agreement::outdated_members(self));
         findings.extend(crate::checks::limits::findings(self));
+        findings.extend(crate::checks::limits::write_fences(self));
         if findings.iter().all(|one| !one.level.is_warning()) {
             findings.extend(indispensable_voter(self, &quorum, &members));
         }
@@ -447,7 +448,7 @@ fn replication(survey: &Survey, quorum: &QuorumStatus, members: &[MemberVerdict]
         }
     }
     for (member, report) in survey.serving() {
-        if let Some(lag) = survey.lag_of(report).filter(|lag| *lag >= MAX_LAG) {
+        if let Some(lag) = survey.measured_lag(member).filter(|lag| *lag >= MAX_LAG) {
             findings.push(Finding::new(
                 Level::Risk,
                 member.name(),
@@ -865,7 +866,11 @@ mod tests {
     #[test]
     fn metrics_beyond_their_thresholds_are_warnings() {
         let mut sample = ensemble();
-        change(&mut sample, 3, |leader| leader.zxid += 5000);
+        change(&mut sample, 3, |leader| leader.zxid += 9000);
+        let mut leader = crate::SelfReport::default();
+        (leader.state, leader.learners) = ("leader".to_owned(), [1, 2, 4].into());
+        leader.lags = [(1, 5000), (2, 5000)].into();
+        sample.members[2].own = Some(leader);
         set_metric(&mut sample, 2, "disk_free_bytes{dir=\"log\"}", "7000000.0");
         set_metric(&mut sample, 2, "open_file_descriptor_count", "1020");
         set_metric(&mut sample, 2, "max_file_descriptor_count", "1024");
@@ -891,7 +896,7 @@ mod tests {
         for part in parts {
             assert!(all.contains(part), "no {part:?} in {all}");
         }
-        // The three lagging members share one warning.
+        // The lagging members share one warning, and the later zxid of the leader adds none.
         assert_eq!(found.len(), 4, "{found:?}");
     }
 

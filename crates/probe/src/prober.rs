@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 use tokio::time;
 use zooid_client::{Client, Options, Security};
 use zooid_health::{
-    AnonymousAccess, DigestMismatchBaseline, MemberSample, Observation, PolicyWait, ProbeFailure,
-    ReportRequest, SelfReport, ServerReport, Survey, SurveyBuilder, colocated_client_port,
-    conf_membership, current_memberships, observations_mut,
+    AnonymousAccess, DigestMismatchBaseline, Discovery, MemberQueries, MemberSample, Observation,
+    PolicyWait, ProbeFailure, ReportRequest, SelfReport, ServerReport, Survey, SurveyBuilder,
+    collect_reports, colocated_client_port, conf_membership, current_memberships, observations_mut,
 };
 use zooid_proto::address::join;
 use zooid_proto::members::{Member, Membership};
@@ -22,9 +22,6 @@ use crate::member::{MemberProbe, ProbeDepth};
 use crate::transport::DEFAULT_TIMEOUT;
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Each round finds the members that only those of the previous round list.
-const MAX_DISCOVERY_ROUNDS: usize = 3;
 
 /// Lets a leader publish a change that a follower has already reported.
 const RESAMPLE_DELAY: Duration = Duration::from_millis(200);
@@ -60,6 +57,46 @@ pub struct Prober {
 
 /// The addresses that have timed out during one discovery. Each further query would cost another timeout.
 type Unreachable = HashMap<String, ProbeFailure>;
+
+/// One survey in progress.
+struct Collection<'a> {
+    prober: &'a mut Prober,
+    depth: ProbeDepth,
+    skip: Unreachable,
+    /// False if a session could reveal more than the last reports.
+    is_complete: bool,
+}
+
+impl MemberQueries for Collection<'_> {
+    type Member = String;
+
+    fn known(&self) -> Vec<String> {
+        self.prober.addresses.clone()
+    }
+
+    async fn query(&mut self, addresses: Vec<String>) -> Vec<Observation> {
+        let responses = self
+            .prober
+            .query(&addresses, self.depth, &mut self.skip)
+            .await;
+        self.is_complete = self.prober.learn(&responses);
+        responses
+    }
+
+    async fn discover(&mut self) -> Discovery<String> {
+        if self.is_complete || self.depth != ProbeDepth::All {
+            return Discovery::Further(self.prober.add_listed(&mut self.skip).await);
+        }
+        // The sessions write transactions.
+        self.prober.identify_reachable(&mut self.skip).await;
+        Discovery::Outdated
+    }
+
+    /// A shallow survey serves a live view, and no verdict.
+    fn has_waited(&self) -> bool {
+        self.depth == ProbeDepth::All && !self.skip.is_empty()
+    }
+}
 
 impl Prober {
     /// Creates a prober for the members in the connect string `servers`, or else for those in the `zoo.cfg` at
@@ -170,29 +207,13 @@ impl Prober {
 
     /// Discovers and samples all members once. Below [`ProbeDepth::All`], it opens no session.
     pub async fn collect(&mut self, depth: ProbeDepth) -> Survey {
-        let skip = &mut Unreachable::new();
-        let mut responses = self.query(&self.addresses, depth, skip).await;
-        let mut is_complete = self.learn(&responses);
-        for _ in 0..MAX_DISCOVERY_ROUNDS {
-            if !is_complete && depth == ProbeDepth::All {
-                self.identify_reachable(skip).await;
-                // The sessions wrote transactions, so the first reports are outdated.
-                responses = self.query(&self.addresses, depth, skip).await;
-                break;
-            }
-            let added = self.add_listed(skip).await;
-            if added.is_empty() {
-                break;
-            }
-            let more = self.query(&added, depth, skip).await;
-            is_complete = self.learn(&more);
-            responses.extend(more);
-        }
-        // The others answered before a member timed out, so they may still vouch for one that has just stopped.
-        if depth == ProbeDepth::All && !skip.is_empty() {
-            responses = self.query(&self.addresses, depth, skip).await;
-            self.learn(&responses);
-        }
+        let mut collection = Collection {
+            prober: self,
+            depth,
+            skip: Unreachable::new(),
+            is_complete: true,
+        };
+        let responses = collect_reports(&mut collection).await;
         self.assemble(responses, depth)
     }
 

@@ -1,4 +1,4 @@
-//! Reports the rules of `zooid limit`, and limits that have no effect.
+//! Reports write fences, the rules of `zooid limit`, and limits that have no effect.
 
 use crate::finding::{Finding, Level};
 use crate::survey::Survey;
@@ -37,4 +37,25 @@ pub(crate) fn findings(survey: &Survey) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Only a note: the old source of a switchover stays fenced on purpose.
+pub(crate) fn write_fences(survey: &Survey) -> Option<Finding> {
+    let serving = survey
+        .serving()
+        .filter_map(|(member, _)| survey.report_of(member));
+    let own = serving
+        .max_by_key(|own| own.fences)
+        .filter(|own| own.fences > 0)?;
+    let subtrees = match (
+        own.fences - own.fenced_paths.len(),
+        own.fenced_paths.join(", "),
+    ) {
+        (0, paths) => paths,
+        (_, paths) if paths.is_empty() => "the subtrees that /zooid/closed lists".to_owned(),
+        (more, paths) => format!("{paths} and {more} more"),
+    };
+    let text = format!("a write fence rejects all writes to {subtrees}");
+    let advice = "after a switchover, clients must use the other ensemble; zooid link status shows the fences";
+    Some(Finding::new(Level::Note, "fence", text, advice))
 }

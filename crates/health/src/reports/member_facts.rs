@@ -34,6 +34,10 @@ impl MemberFacts<'_> {
         let mut report = SelfReport::default();
         (report.id, report.state) = (Some(self.status.sid), state.to_owned());
         report.learners = learners.map(|one| one.sid).collect();
+        let followers = self.status.learners.iter().filter(|one| !one.observer);
+        report.lags = followers
+            .map(|one| (one.sid, one.lag.cast_signed()))
+            .collect();
         report.quorum = Some(QuorumReport::of(self.view));
         report.set_membership(self.membership.clone(), shows_addresses);
         report

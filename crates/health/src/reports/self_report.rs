@@ -27,6 +27,14 @@ pub struct SelfReport {
     hides_addresses: bool,
     /// The servers that are in sync with this leader or observer master, members or not.
     pub learners: BTreeSet<i64>,
+    /// For each follower of this leader: the number of proposals that it has not acknowledged.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lags: BTreeMap<i64, i64>,
+    /// The number of subtrees that a write fence closes.
+    pub fences: usize,
+    /// For an administrator: the first of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fenced_paths: Vec<String>,
     /// The members whose removal this server has seen since it started.
     pub removed: BTreeSet<i64>,
     /// The settings that should be equal on all members. Only an administrator gets those about security.
@@ -67,6 +75,9 @@ pub struct SelfReport {
     /// `None` from a standalone server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) quorum: Option<QuorumReport>,
+    /// The Unix time in milliseconds from which its own files have all changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_start_ms: Option<i64>,
     /// Its recent elections, alarms and other events.
     pub events: Vec<ServerEvent>,
     /// For each member that it has been in contact with: when that ended in Unix milliseconds, or `None` while it lasts.

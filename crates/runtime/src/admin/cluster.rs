@@ -1,15 +1,15 @@
 //! Collects the reports of this server and of the other members, for `zooid-health` to evaluate.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use zooid_health::{
-    FourLetterReply, Metrics, Observation, ProbeFailure, SelfReport, ServerImplementation, Survey,
-    SurveyBuilder, colocated_client_port, current_memberships, explain_data_fault,
-    observations_mut,
+    Discovery, FourLetterReply, MemberQueries, Metrics, Observation, ProbeFailure, SelfReport,
+    ServerImplementation, Survey, SurveyBuilder, collect_reports, colocated_client_port,
+    current_memberships, explain_data_fault, observations_mut,
 };
 use zooid_http::client::Request;
 use zooid_proto::address;
@@ -36,24 +36,19 @@ pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Su
         return SurveyBuilder::default().build(vec![observe_self(server, None)]);
     };
     let (own, own_id) = (membership(server), seen.status.sid);
-    let mut queried = own.clone();
-    queried
-        .members
-        .retain(|id, one| *id == own_id || is_queried(one));
-    let mut observed = query_peers(server, &queried, own_id).await;
-    // During a change of the membership, the others may count on members that this server does not list.
-    let views = observed
-        .iter()
-        .filter_map(|one| Some((one.own.as_ref()?.has_leader(), one.membership.as_ref()?)));
-    let has_leader = server.shared.is_running() && !server.shared.is_read_only();
-    let current = current_memberships([(has_leader, &own)].into_iter().chain(views));
-    let further = current.iter().flat_map(|view| view.members.clone());
-    queried.members.retain(|id, _| *id == own_id);
-    queried
-        .members
-        .extend(further.filter(|(id, one)| !own.members.contains_key(id) && is_queried(one)));
+    let mut peers = Peers {
+        server,
+        own_id,
+        own: &own,
+        is_queried,
+        listed: BTreeMap::new(),
+        views: BTreeMap::new(),
+        timed_out: BTreeMap::new(),
+    };
+    peers.add_listed();
+    let mut observed = collect_reports(&mut peers).await;
     // Only this server's own copy is sure to have the addresses.
-    let mut membership = current[0].clone();
+    let mut membership = peers.current()[0].clone();
     for (id, member) in membership
         .members
         .iter_mut()
@@ -66,7 +61,6 @@ pub async fn survey(server: &Server, is_queried: impl Fn(&Member) -> bool) -> Su
                 .flat_map(|own| own.addresses.clone()),
         );
     }
-    observed.extend(query_peers(server, &queried, own_id).await);
     server.await_current_status().await;
     observed.push(observe_self(server, own.members.get(&own_id)));
     // The queries took time, in which the quorum may have been lost.
@@ -168,29 +162,121 @@ fn observe_self(server: &Server, config: Option<&Member>) -> Observation {
     self_report::observe(server, address.unwrap_or_default())
 }
 
-/// Queries the other members concurrently, and omits those whose client address is unknown.
-async fn query_peers(server: &Server, membership: &Membership, own_id: i64) -> Vec<Observation> {
-    let own = membership.members.get(&own_id);
-    let peers = membership.members.values().filter(|one| one.id != own_id);
-    let mut tasks = JoinSet::new();
-    for peer in peers.take(MAX_MEMBERS) {
-        let (mut guesses, mut configured) = (Vec::new(), Vec::new());
-        for place in candidate_addresses(server, peer) {
-            // This server's port cannot be that of another member on the same host.
-            let ports = own.zip(place.local_port());
-            match ports.and_then(|(own, port)| colocated_client_port(own, port, peer)) {
-                Some(port)
-                    if peer.client.is_none()
-                        || (place.uses_tls() && peer.secure_client().is_none()) =>
-                {
-                    guesses.push(place.at_port(port))
-                }
-                _ => configured.push(place),
+/// The other members during one survey.
+struct Peers<'a, F> {
+    server: &'a Server,
+    own_id: i64,
+    own: &'a Membership,
+    is_queried: F,
+    listed: BTreeMap<i64, Member>,
+    /// The memberships that they have reported, each with whether that member has a leader.
+    views: BTreeMap<i64, (bool, Membership)>,
+    timed_out: BTreeMap<i64, Observation>,
+}
+
+impl<F: Fn(&Member) -> bool> Peers<'_, F> {
+    /// During a change of the membership, the others may count on members that this server does not list.
+    fn current(&self) -> Vec<&Membership> {
+        let has_leader = self.server.shared.is_running() && !self.server.shared.is_read_only();
+        let views = self
+            .views
+            .values()
+            .map(|(has_leader, view)| (*has_leader, view));
+        current_memberships([(has_leader, self.own)].into_iter().chain(views))
+    }
+
+    /// Returns the members that were not listed before.
+    fn add_listed(&mut self) -> Vec<i64> {
+        let all = [self.own]
+            .into_iter()
+            .chain(self.current())
+            .flat_map(|view| view.members.values());
+        let all = Vec::from_iter(
+            all.filter(|one| one.id != self.own_id && (self.is_queried)(one))
+                .cloned(),
+        );
+        let mut added = Vec::new();
+        for member in all {
+            if self.listed.len() < MAX_MEMBERS && !self.listed.contains_key(&member.id) {
+                added.push(member.id);
+                self.listed.insert(member.id, member);
             }
         }
-        tasks.spawn(observe_peer(peer.id, configured, guesses));
+        added
     }
-    tasks.join_all().await.into_iter().flatten().collect()
+}
+
+impl<F: Fn(&Member) -> bool> MemberQueries for Peers<'_, F> {
+    type Member = i64;
+
+    fn known(&self) -> Vec<i64> {
+        self.listed.keys().copied().collect()
+    }
+
+    /// Omits the members whose client address is unknown.
+    async fn query(&mut self, ids: Vec<i64>) -> Vec<Observation> {
+        let (mut tasks, mut reports, started) = (JoinSet::new(), Vec::new(), Instant::now());
+        for id in ids {
+            if let Some(failed) = self.timed_out.get(&id) {
+                reports.push(failed.clone());
+                continue;
+            }
+            let (configured, guesses) = addresses(
+                self.server,
+                self.own.members.get(&self.own_id),
+                &self.listed[&id],
+            );
+            tasks.spawn(async move {
+                (
+                    id,
+                    observe_peer(id, configured, guesses).await,
+                    started.elapsed(),
+                )
+            });
+        }
+        for (id, report, elapsed) in tasks.join_all().await {
+            let Some(report) = report else { continue };
+            if elapsed >= QUERY_TIMEOUT {
+                self.timed_out.insert(id, report.clone());
+            }
+            if let (Some(own), Some(view)) = (&report.own, &report.membership) {
+                self.views.insert(id, (own.has_leader(), view.clone()));
+            }
+            reports.push(report);
+        }
+        reports
+    }
+
+    async fn discover(&mut self) -> Discovery<i64> {
+        Discovery::Further(self.add_listed())
+    }
+
+    fn has_waited(&self) -> bool {
+        !self.timed_out.is_empty()
+    }
+}
+
+/// Returns the configured client addresses of a member, and those that are guesses.
+fn addresses(
+    server: &Server,
+    own: Option<&Member>,
+    peer: &Member,
+) -> (Vec<CandidateAddress>, Vec<CandidateAddress>) {
+    let (mut guesses, mut configured) = (Vec::new(), Vec::new());
+    for place in candidate_addresses(server, peer) {
+        // This server's port cannot be that of another member on the same host.
+        let ports = own.zip(place.local_port());
+        match ports.and_then(|(own, port)| colocated_client_port(own, port, peer)) {
+            Some(port)
+                if peer.client.is_none()
+                    || (place.uses_tls() && peer.secure_client().is_none()) =>
+            {
+                guesses.push(place.at_port(port))
+            }
+            _ => configured.push(place),
+        }
+    }
+    (configured, guesses)
 }
 
 async fn observe_peer(

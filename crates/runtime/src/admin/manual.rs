@@ -54,7 +54,7 @@ Example queries:
 | top writers | `topk(5, hot_path_requests_per_second{kind=\"write\"})`, `topk(5, hot_client_bytes_per_second)` |
 | request rate by operation | `rate(operation_requests_total[5m])` |
 | expiring certificates | `certificate_renewal_overdue == 1` |
-| request rate by tenant | `sum by (path) (rate(subtree_requests_total[5m]))` |
+| request rate by tenant | `sum by (path) (rate(subtree_sampled_requests_total[5m]))` |
 
 ### Usage per subtree
 

@@ -1,6 +1,6 @@
 //! Builds this server's report on itself: for its own surveys, for `srvr zooid`, and for an administrator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
 use zooid_config::AdminHttps;
@@ -22,7 +22,10 @@ use crate::security::logins::random;
 use crate::security::visibility::ReadPermissions;
 use crate::state::events;
 use std::sync::LazyLock;
-use zooid_node::has_secret_password;
+use zooid_node::{has_secret_password, write_fences};
+use zooid_proto::reserved::CLOSED;
+
+const MAX_FENCED_PATHS: usize = 5;
 
 /// Returns what another member would collect from this one.
 pub(super) fn observe(server: &Server, address: String) -> Observation {
@@ -132,6 +135,19 @@ fn describe(server: &Server, is_administrator: bool) -> SelfReport {
     }
     own.hides_traffic = !is_administrator && config.metrics.hottest > 0 && !config.shows_hottest();
     own.has_rejected_certificate = !server.security.rejected_reloads().is_empty();
+    let fences = (server.shared.tree.read().get(CLOSED))
+        .and_then(|node| node.data().map(write_fences::subtrees));
+    let fences = BTreeSet::from_iter(fences.into_iter().flatten().map(|(path, _)| path));
+    own.fences = fences.len();
+    own.fenced_paths = fences
+        .into_iter()
+        .take(if is_administrator {
+            MAX_FENCED_PATHS
+        } else {
+            0
+        })
+        .collect();
+    own.history_start_ms = server.snapshots.history.time_ms();
     own.access = Some(access(server, is_administrator));
     let needs_others = !server.shared.is_running() && server.shared.storage.awaits_all_voters();
     own.is_uninitialised = needs_others || is_uninitialised(server);

@@ -64,7 +64,7 @@ own! {
     Counter subtree_acl_denials_total { "path, mode" }, subtree_acl_denials, "Requests that each subtree ACL has denied on this server. mode is enforced, or trial for requests that it would have denied.";
     Gauge subtree_nodes { "path" }, |at| subtrees::gauges(at, |it| it.nodes), "Nodes at and below each path that has a quota or a subtree ACL.";
     Gauge subtree_data_bytes { "path" }, |at| subtrees::gauges(at, |it| it.bytes), "Data of those nodes.";
-    Counter subtree_requests_total { "path, kind" }, subtrees::requests, "Requests to this server at and below that path, including failed ones. kind is read or write. Busy connections are sampled.";
+    Counter subtree_sampled_requests_total { "path, kind" }, subtrees::requests, "Requests to this server at and below that path, including failed ones. kind is read or write. Busy connections are sampled.";
     Gauge subtree_quota_nodes { "path" }, |at| subtrees::gauges(at, |it| it.node_limit), "The quota on subtree_nodes: the hard limit, or else the soft one.";
     Gauge subtree_quota_bytes { "path" }, |at| subtrees::gauges(at, |it| it.byte_limit), "The quota on subtree_data_bytes.";
     Gauge subtree_quota_used_ratio { "path" }, subtrees::ratios, "The used share of the nearer of those two limits. An empty path stands for the fullest unlisted quota.";
@@ -113,6 +113,7 @@ own! {
     Gauge scrub_repair_pending { "" }, data::scrub_repair_pending, "1 while this server has found such files and not yet rewritten them.";
     Counter scrub_passes_total { "" }, data::scrub_passes, "Completed checksum passes over the files that a restart needs.";
     Gauge preserved_data_bytes { "copy, reason" }, data::preserved, "Size of each copy that this server has kept of removed data. reason is replaced, damaged, or uncommitted after an ordinary election or power failure.";
+    Gauge history_seconds { "" }, history, "How far back this server's own snapshots and log reach.";
     Gauge log_since_snapshot_bytes { "" }, log_backlog, "Log written since the last complete snapshot, which a restart would replay.";
     Gauge disk_free_bytes { "dir" }, |at| free(at, |it| Some(it.bytes)), "Disk space available to this server. dir is data (snapshots) or log.";
     Gauge disk_free_inodes { "dir" }, |at| free(at, |it| it.files), "Files that this server can still create. Absent without a limit.";
@@ -391,6 +392,23 @@ fn uploads(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
     let samples = samples
         .map(|(result, count)| Sample::new("", vec![("result", result.into())], count as f64));
     samples.collect()
+}
+
+fn history(at: &MetricsSnapshot<'_>) -> Vec<Sample> {
+    let age = |start: i64| {
+        Sample::new(
+            "",
+            Vec::new(),
+            ((at.now.wall_ms - start).max(0) / 1000) as f64,
+        )
+    };
+    at.server
+        .snapshots
+        .history
+        .time_ms()
+        .map(age)
+        .into_iter()
+        .collect()
 }
 
 fn log_backlog(at: &MetricsSnapshot<'_>) -> Vec<Sample> {

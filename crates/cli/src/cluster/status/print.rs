@@ -39,6 +39,9 @@ pub(super) fn text(survey: &Survey, verdict: &Verdict) -> String {
         if let Some(priorities) = leader_priorities(survey) {
             wrap(&mut out, "", &priorities.to_string(), SCREEN_WIDTH);
         }
+        if let Some(history) = survey.history_span() {
+            wrap(&mut out, "", &history.to_string(), SCREEN_WIDTH);
+        }
         if let Some(backup) = backup_health(survey) {
             wrap(&mut out, "", &backup.to_string(), SCREEN_WIDTH);
         }
@@ -65,8 +68,8 @@ fn row(survey: &Survey, integrity: &Integrity, entry: &RosterEntry<'_>) -> [Stri
         return [&id, &address, &role, "-", "-", "-", "-", stop].map(str::to_owned);
     };
     let sessions = report.clients.get().map(|clients| clients.sessions);
-    let lag = survey
-        .lag_of(report)
+    let lag = member
+        .and_then(|one| survey.lag_of(one))
         .filter(|_| integrity.groups.is_empty());
     [
         id,

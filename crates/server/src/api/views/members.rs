@@ -120,7 +120,7 @@ fn member(
 ) -> wire::Member {
     let config = id.and_then(|id| survey.membership()?.members.get(&id));
     let report = observation.and_then(|one| one.report.as_ref().ok());
-    let lag = |report| u32::try_from(survey.lag_of(report)?).ok();
+    let lag = |_| u32::try_from(survey.lag_of(observation?)?).ok();
     wire::Member {
         id,
         address: observation
