@@ -205,6 +205,7 @@ impl Stream {
             connector: Connector {
                 client: members.api_client(&servers)?,
                 ensemble: None,
+                user_agent: None,
             },
             servers,
             options,
@@ -222,6 +223,14 @@ impl Stream {
             outage_failures: 0,
             has_connected: false,
         })
+    }
+
+    /// Asks for cursors that another history refuses, by sending a `User-Agent`. They end in `@` and a time. A link needs
+    /// none: it checks the ensemble's ID and its own fingerprint.
+    #[must_use]
+    pub fn with_stamps(mut self) -> Stream {
+        self.connector.user_agent = Some(concat!("zooid/", env!("CARGO_PKG_VERSION")));
+        self
     }
 
     /// Checks on every connection that the member's `/zooid/id` is `id`. Other members are skipped,
@@ -409,6 +418,7 @@ impl Drop for Stream {
 #[derive(Debug, Clone)]
 struct Connector {
     client: ApiClient,
+    user_agent: Option<&'static str>,
     /// The ID that the member must have.
     ensemble: Option<String>,
 }
@@ -457,7 +467,12 @@ impl Connector {
 
     async fn get(&self, url: Url, accept: &'static str) -> Result<Response, Failure> {
         self.client
-            .send(Method::GET, url, |it| it.header(ACCEPT, accept))
+            .send(Method::GET, url, |request| match self.user_agent {
+                Some(name) => request
+                    .header(ACCEPT, accept)
+                    .header(reqwest::header::USER_AGENT, name),
+                None => request.header(ACCEPT, accept),
+            })
             .await
     }
 }

@@ -14,6 +14,7 @@ use zooid_model::id::{HexId, parse_id};
 use zooid_model::units;
 use zooid_ops::addresses::locate::local_http;
 use zooid_options::{HttpArgs, HttpConnection};
+use zooid_proto::zxid::counter;
 use zooid_subtree::path::relative;
 
 use crate::shared::target::find_config;
@@ -145,7 +146,11 @@ impl Printer<'_> {
         members: &SourceEndpoints,
         wants: StreamOptions,
     ) -> anyhow::Result<ExitCode> {
-        let mut stream = Stream::new(members, wants)?;
+        let members = &match wants.from == "oldest" && members.servers.len() > 1 {
+            true => members.by_oldest_change().await?,
+            false => members.clone(),
+        };
+        let mut stream = Stream::new(members, wants)?.with_stamps();
         while self.remaining > 0 {
             let next = stream.next().await;
             if matches!(
@@ -204,15 +209,22 @@ impl Printer<'_> {
             }
             "heartbeat" => {
                 let heartbeat: Heartbeat = serde_json::from_str(&event.data).context(MALFORMED)?;
-                self.head.get_or_insert(heartbeat.zxid.0);
+                // A member that is behind the cursor has yet to show that it has the same history.
+                let is_behind = cursor_zxid(event)
+                    .is_some_and(|zxid| zxid > heartbeat.zxid.0 && counter(zxid) != 0);
+                self.head = self.head.or((!is_behind).then_some(heartbeat.zxid.0));
             }
             _ => {}
         }
-        // An ID such as `0x1a.2` does not parse: its transaction is incomplete.
-        let completed = event.id.as_deref().and_then(parse_id);
-        let has_caught_up = completed.is_some() && completed >= self.head;
+        let completed = cursor_zxid(event);
+        let has_caught_up = self.head.is_some() && completed >= self.head;
         Ok(self.remaining == 0 || self.args.no_follow && has_caught_up)
     }
+}
+
+/// Returns the transaction that the ID of an event completes. One such as `0x1a.2` completes none.
+fn cursor_zxid(event: &Event) -> Option<i64> {
+    parse_id(event.id.as_deref()?.split('@').next()?)
 }
 
 /// Fails if an address is a client port, where retrying an HTTP request cannot succeed.

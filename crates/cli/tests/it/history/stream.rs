@@ -206,3 +206,33 @@ fn changes_recognizes_the_client_port() {
     );
     assert_eq!(fixture.changes("--from now").code, Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cursor_from_before_an_empty_disk_is_refused() {
+    let mut fixture = Fixture::new(55);
+    let mut cursors = Vec::new();
+    for _ in 0..2 {
+        fixture.stop();
+        let _ = fs::remove_dir_all(fixture.path("data"));
+        fixture.start("");
+        for ahead in &cursors {
+            assert_eq!(fixture.changes(&format!("--from {ahead}")).code, Some(3));
+        }
+        let client = fixture.client().await;
+        for path in ["/a", "/b"] {
+            create(&client, path, "", Persistent).await;
+        }
+        cursors.push(text(&fixture.changes("--from oldest").json()[0], "id").to_owned());
+    }
+    let bare = cursors[1].split_once('@').unwrap().0;
+    assert_eq!(
+        fixture.changes(&format!("--from {}", cursors[0])).code,
+        Some(3)
+    );
+    for valid in [bare, &cursors[1]] {
+        assert_eq!(
+            values(&fixture.changes(&format!("--from {valid}")).json(), "path"),
+            ["/b"]
+        );
+    }
+}

@@ -53,8 +53,7 @@ impl Cursor {
         counter(self.zxid) != 0 && first < self.zxid && self.zxid < last
     }
 
-    /// Appends the text form.
-    pub(super) fn put(self, to: &mut Vec<u8>) {
+    fn put(self, to: &mut Vec<u8>) {
         to.hex(self.zxid);
         if !self.is_end() {
             to.raw(".").number(self.changes_read);
@@ -62,7 +61,35 @@ impl Cursor {
     }
 }
 
-impl fmt::Display for Cursor {
+/// A cursor as readers see it: `0x1a.2@1767225600000` also has the time of the transaction. Zxids repeat after a restore
+/// or a start with empty disks, and the time tells the histories apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct StampedCursor(pub(super) Cursor, pub(super) Option<i64>);
+
+impl StampedCursor {
+    /// Appends the text form.
+    pub(super) fn put(self, to: &mut Vec<u8>) {
+        self.0.put(to);
+        if let Some(time_ms) = self.1 {
+            to.raw("@").number(time_ms);
+        }
+    }
+}
+
+impl FromStr for StampedCursor {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<StampedCursor, ()> {
+        Ok(match text.trim().split_once('@') {
+            Some((cursor, time_ms)) => {
+                StampedCursor(cursor.parse()?, Some(time_ms.parse().map_err(drop)?))
+            }
+            None => StampedCursor(text.parse()?, None),
+        })
+    }
+}
+
+impl fmt::Display for StampedCursor {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = Vec::new();
         self.put(&mut text);
@@ -93,10 +120,18 @@ mod tests {
         let parts = (0..3).map(|index| Cursor::at(0x1a, index, 3));
         let all: Vec<Cursor> = parts.chain([Cursor::end_of(0x1b)]).collect();
         assert!(all.is_sorted());
-        let texts: Vec<String> = all.iter().map(Cursor::to_string).collect();
+        let texts: Vec<String> = all
+            .iter()
+            .map(|it| StampedCursor(*it, None).to_string())
+            .collect();
         assert_eq!(texts, ["0x1a.1", "0x1a.2", "0x1a", "0x1b"]);
         for (cursor, text) in all.iter().zip(&texts) {
-            assert_eq!(text.parse(), Ok(*cursor));
+            assert_eq!(text.parse(), Ok(StampedCursor(*cursor, None)));
+            let stamped = StampedCursor(*cursor, Some(77));
+            assert_eq!(
+                (stamped.to_string(), format!("{text}@77").parse()),
+                (format!("{text}@77"), Ok(stamped))
+            );
         }
         assert_eq!([all[0].after(), all[2].after()], [0x19, 0x1a]);
         for wrong in [
@@ -105,10 +140,11 @@ mod tests {
             "12",
             "0x1.",
             "0x1.x",
+            "0x1@",
             "0x-1",
             "0xfffffffffffffffff",
         ] {
-            assert_eq!(wrong.parse::<Cursor>(), Err(()), "{wrong}");
+            assert_eq!(wrong.parse::<StampedCursor>(), Err(()), "{wrong}");
         }
     }
 }

@@ -18,6 +18,7 @@ mod ring;
 mod scan;
 mod send_budget;
 mod source;
+mod stamps;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -30,7 +31,7 @@ use super::context::RequestContext;
 use super::problem::Problem;
 use super::query::Query;
 use super::response::reply;
-use cursor::Cursor;
+use cursor::{Cursor, StampedCursor};
 use error::StreamError;
 use lookahead::AclLookahead;
 use page::{ChangePage, DataMode};
@@ -39,10 +40,11 @@ use ring::PageRing;
 use scan::TreeScan;
 use send_budget::{Client, SendBudget};
 use source::{PageSource, SourceStart, check_ancestry};
+use stamps::Stamps;
 use std::io;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use subscription::Subscription;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
@@ -55,7 +57,7 @@ use zooid_http::axum::{Extension, Router};
 use zooid_http::{RequestControl, channel_body};
 use zooid_node::auth::SUPER;
 use zooid_node::{ConnWaker, feed};
-use zooid_proto::client::Empty;
+use zooid_proto::client::{Empty, SyncRequest};
 use zooid_proto::zxid::counter;
 use zooid_proto::{OpCode, path};
 use zooid_runtime::resources::memory_limit;
@@ -77,6 +79,8 @@ const CATCH_UP_TREE_SLOTS: usize = 1;
 /// The limit for large, unshared events in flight.
 const MAX_IN_FLIGHT_BYTES: usize = 64 << 20;
 
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Each change is compared with every prefix.
 const MAX_PREFIXES: usize = 100;
 
@@ -93,6 +97,7 @@ struct ChangeStreamState {
     rings: [Arc<PageRing>; 2],
     catch_up: [Arc<Semaphore>; 2],
     send_budget: SendBudget,
+    stamps: Arc<Stamps>,
     /// Runs blocking reads. It is `None` only during drop.
     files: Option<Runtime>,
 }
@@ -110,6 +115,7 @@ impl ChangeStreamState {
             catch_up: [readers.max(1), CATCH_UP_TREE_SLOTS]
                 .map(|slots| Arc::new(Semaphore::new(slots))),
             send_budget: SendBudget::new(memory_limit::at_most(MAX_IN_FLIGHT_BYTES, 16)),
+            stamps: Stamps::new(server.clone()),
             files: Some(files),
         }))
     }
@@ -222,8 +228,22 @@ async fn changes(
     };
     let (prefixes, data) = (prefixes(query.texts("prefix"))?, data(query.text("data"))?);
     let with_tree = query.flag("before")?;
+    // Links, and the `zooid changes` of 0.1.4, send both parameters and no User-Agent. They read each ID as a zxid.
+    let reads_zxids = !context.headers.contains_key("user-agent")
+        && query.text("data").and(query.text("before")).is_some();
+    let stamp = match from {
+        StartPosition::Cursor(StampedCursor(cursor, time_ms)) => {
+            time_ms.map(|time_ms| (cursor.zxid, time_ms))
+        }
+        _ => None,
+    };
     // Apply the client port's authentication requirements.
     context.submit(OpCode::WhoAmI, &Empty {}).await?;
+    if let StartPosition::Cursor(StampedCursor(cursor, _)) = from
+        && !reads_zxids
+    {
+        reject_if_ahead(&context, cursor, stamp.is_some()).await?;
+    }
     let RequestContext {
         api,
         principal,
@@ -234,14 +254,6 @@ async fn changes(
     if let Some(line) = &control {
         line.waits();
     }
-    let ids = principal.all_ids();
-    let subscription = Subscription {
-        prefixes,
-        data,
-        bypasses_acls: api.server.shared.settings().skip_acl
-            || ids.iter().any(|id| id.scheme() == SUPER),
-        ids,
-    };
     let streams = match streams.get() {
         Some(streams) => streams.clone(),
         None => {
@@ -249,12 +261,21 @@ async fn changes(
             streams.get_or_init(|| new).clone()
         }
     };
+    let ids = principal.all_ids();
+    let subscription = Subscription {
+        prefixes,
+        data,
+        bypasses_acls: api.server.shared.settings().skip_acl
+            || ids.iter().any(|id| id.scheme() == SUPER),
+        has_stamps: !reads_zxids && streams.stamps.are_understood(stamp.is_some()).await,
+        ids,
+    };
     let ring = streams.rings[usize::from(with_tree)].clone();
     let replaced = api.server.shared.feed.snapshots();
     let committed = feed::committed(&api.server.shared).unwrap_or(0);
     let opened = async {
         let guard = match from {
-            StartPosition::Cursor(cursor) => {
+            StartPosition::Cursor(StampedCursor(cursor, _)) => {
                 // Not on the file threads: a slow backup must not delay readers that are served from memory.
                 let server = api.server.clone();
                 spawn_blocking(move || check_ancestry(&server, cursor.zxid)).await??;
@@ -267,9 +288,12 @@ async fn changes(
             // The scan checks the tree's own ACLs, and no earlier change follows it.
             StartPosition::State => ring.join(SourceStart::Now, 0).await?,
         };
+        if let Some(stamp) = stamp.filter(|(zxid, _)| *zxid <= committed) {
+            streams.stamps.verify(&ring, stamp).await?;
+        }
         let begin = match from {
             StartPosition::Now | StartPosition::State => None,
-            StartPosition::Cursor(cursor) => match ring.next(cursor) {
+            StartPosition::Cursor(StampedCursor(cursor, _)) => match ring.next(cursor) {
                 ring::RingPoll::Lagging => Some(SourceStart::After(cursor.after())),
                 _ => None,
             },
@@ -296,7 +320,7 @@ async fn changes(
         }
     };
     let cursor = match (from, &catch_up, &state) {
-        (StartPosition::Cursor(cursor), ..) => cursor,
+        (StartPosition::Cursor(cursor), ..) => cursor.0,
         (_, Some(catch_up), _) => Cursor::end_of(catch_up.source.position),
         (_, _, Some(state)) => Cursor::end_of(state.zxid()),
         _ => Cursor::end_of(ring.head().unwrap_or(0)),
@@ -319,6 +343,8 @@ async fn changes(
         _registration: api.server.register_stream(stream),
         subscription,
         cursor,
+        stamp,
+        unverified: stamp.filter(|(zxid, _)| *zxid > committed),
         state,
         // The initial zxid of an epoch names no transaction, so no cursor would reach it.
         shown: if counter(committed) == 0 {
@@ -343,6 +369,37 @@ async fn changes(
     Ok(response)
 }
 
+/// Every cursor was committed, so a member that is still behind one after a sync has another history. A member that cannot
+/// sync leaves the decision to [`Reader`].
+async fn reject_if_ahead(
+    context: &RequestContext,
+    cursor: Cursor,
+    has_stamp: bool,
+) -> Result<(), StreamError> {
+    let behind = || {
+        feed::committed(&context.api.server.shared)
+            .filter(|last| reader::is_ahead_of(cursor, *last))
+    };
+    let sync = SyncRequest {
+        path: Some("/".into()),
+    };
+    if behind().is_some()
+        && let Ok(Ok(_)) =
+            tokio::time::timeout(SYNC_TIMEOUT, context.submit(OpCode::Sync, &sync)).await
+        && let Some(committed) = behind()
+    {
+        return Err(match has_stamp {
+            true => StreamError::Diverged(cursor.zxid),
+            false => StreamError::Missing {
+                after: cursor.zxid,
+                next: Some(committed),
+                backup_error: None,
+            },
+        });
+    }
+    Ok(())
+}
+
 /// Completes when the client disconnects.
 async fn wait_for_disconnect(line: Option<&RequestControl>) {
     match line {
@@ -358,7 +415,7 @@ enum StartPosition {
     Oldest,
     /// A scan of the tree, then its changes.
     State,
-    Cursor(Cursor),
+    Cursor(StampedCursor),
     /// The first change after this time, in Unix milliseconds.
     Later(i64),
 }
@@ -380,7 +437,7 @@ impl StartPosition {
             Ok(PointInTime::Latest) => Ok(StartPosition::Now),
             Ok(PointInTime::Time(ms)) => Ok(StartPosition::Later(ms)),
             Ok(PointInTime::Zxid(_)) | Err(_) => Err(bad(format!(
-                "from={text:?} is not a valid start: use now, oldest, state, a zxid (0x1a), the id of an event (0x1a.2), \
+                "from={text:?} is not a valid start: use now, oldest, state, a zxid (0x1a), the id of an event, \
                  a time (2026-12-24T14:03:05Z) or an age (2h)"
             ))),
         }

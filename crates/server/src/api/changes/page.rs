@@ -1,7 +1,7 @@
 //! Groups consecutive transactions into a page, and encodes its events once for all readers.
 
 use super::acl_index::{AclIndex, Change};
-use super::cursor::Cursor;
+use super::cursor::{Cursor, StampedCursor};
 use super::encode::Encode as _;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -27,7 +27,7 @@ const MAX_CONTEXT_BYTES: usize = 1 << 20;
 const CHANGE_BYTES: usize = 200;
 
 /// The size of a `set` event, excluding its path and data.
-const EVENT_BYTES: usize = 240;
+const EVENT_BYTES: usize = 270;
 
 /// The form in which events carry node data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,8 @@ pub(super) struct ChangePage {
     /// Whether everyone may see all of its changes.
     pub(super) is_open: bool,
     transactions: Vec<LogAppend>,
-    forms: [OnceLock<EncodedPage>; ENCODINGS],
+    /// Without and with the time in each cursor.
+    forms: [[OnceLock<EncodedPage>; ENCODINGS]; 2],
     bytes: AtomicUsize,
     /// The total memory of the ring's pages.
     used_bytes: Arc<AtomicUsize>,
@@ -133,9 +134,23 @@ impl ChangePage {
         cursor.is_between(self.after, self.upto) && find().is_err()
     }
 
-    pub(super) fn text(&self, data: DataMode, disclosure: ChangeVisibility) -> &EncodedPage {
-        self.forms[encoding_index(data, disclosure)].get_or_init(|| {
-            let text = self.write(data, disclosure);
+    /// Returns the time of one of its transactions.
+    pub(super) fn time_of(&self, zxid: i64) -> Option<i64> {
+        let index = self
+            .transactions
+            .binary_search_by_key(&zxid, |one| one.zxid)
+            .ok()?;
+        zooid_backup::payload_time(&self.transactions[index].payload)
+    }
+
+    pub(super) fn text(
+        &self,
+        data: DataMode,
+        disclosure: ChangeVisibility,
+        has_stamps: bool,
+    ) -> &EncodedPage {
+        self.forms[usize::from(has_stamps)][encoding_index(data, disclosure)].get_or_init(|| {
+            let text = self.write(data, disclosure, has_stamps);
             let bytes = text.bytes.len() + text.ends.len() * size_of::<usize>();
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
             self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -143,7 +158,7 @@ impl ChangePage {
         })
     }
 
-    fn write(&self, data: DataMode, disclosure: ChangeVisibility) -> EncodedPage {
+    fn write(&self, data: DataMode, disclosure: ChangeVisibility, has_stamps: bool) -> EncodedPage {
         let payloads = self.transactions.iter().map(|append| append.payload.len());
         let payloads = payloads.sum::<usize>();
         // Reserve up front to avoid repeated reallocation.
@@ -162,7 +177,7 @@ impl ChangePage {
             }
             let entry = LogEntry::decode(&append.payload).expect("the payload was decoded before");
             while let Some(change) = changes.next_if(is_its) {
-                event(&mut text, &entry, change, data, disclosure);
+                event(&mut text, &entry, change, data, disclosure, has_stamps);
                 ends.push(text.len());
             }
         }
@@ -192,6 +207,7 @@ fn event(
     change: &Change,
     data: DataMode,
     disclosure: ChangeVisibility,
+    has_stamp: bool,
 ) {
     let header = &entry.header;
     let (zxid, time) = (header.zxid, header.time_ms);
@@ -203,7 +219,7 @@ fn event(
         ChangeKind::Acl => "acl",
     };
     let start = to.raw("id: ").len();
-    change.cursor.put(to);
+    StampedCursor(change.cursor, has_stamp.then_some(time)).put(to);
     let id = start..to.len();
     to.raw("\ndata: {\"id\":\"").extend_from_within(id);
     to.raw("\",\"zxid\":\"").hex(zxid);

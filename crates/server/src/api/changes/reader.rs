@@ -1,7 +1,7 @@
 //! Sends one reader its pages as server-sent events, from the ring or from the files.
 
 use super::ChangeStreamState;
-use super::cursor::Cursor;
+use super::cursor::{Cursor, StampedCursor};
 use super::error::StreamError;
 use super::lookahead::AclLookahead;
 use super::page::ChangePage;
@@ -55,6 +55,10 @@ pub(super) struct Reader {
     pub(super) updates: watch::Receiver<u64>,
     pub(super) subscription: Subscription,
     pub(super) cursor: Cursor,
+    /// A zxid with the time of its transaction. It applies while the cursor has that zxid.
+    pub(super) stamp: Option<(i64, i64)>,
+    /// The stamp of the request, if this member had not reached its transaction yet.
+    pub(super) unverified: Option<(i64, i64)>,
     /// The initial scan, for `from=state`.
     pub(super) state: Option<TreeScan>,
     /// The last transaction that was committed at the time of the request, or whose effects the scan may include.
@@ -91,7 +95,7 @@ impl Reader {
     /// Sends changes until the client disconnects or an error ends the stream.
     pub(super) async fn run(mut self) {
         let (end, cursor) = match self.send_state().await {
-            Ok(()) => (self.serve().await, self.cursor.to_string()),
+            Ok(()) => (self.serve().await, self.stamped_cursor().to_string()),
             // A partial scan cannot be resumed.
             end => (end, STATE.to_owned()),
         };
@@ -127,6 +131,12 @@ impl Reader {
             let next = self.ring.next(self.cursor);
             if self.is_restored() {
                 return Err(StreamError::Diverged(self.cursor.zxid).into());
+            }
+            if let Some(stamp) = self
+                .unverified
+                .take_if(|(zxid, _)| self.ring.head() >= Some(*zxid))
+            {
+                self.streams.stamps.verify(&self.ring, stamp).await?;
             }
             let mut index = None;
             let page = match next {
@@ -179,13 +189,16 @@ impl Reader {
             let events =
                 (self.subscription).show(&visibility, &page, self.cursor, &now, ahead, self.head());
             let cursor = self.cursor.max(Cursor::end_of(page.upto));
+            let stamp = page
+                .time_of(cursor.zxid)
+                .map(|time_ms| (cursor.zxid, time_ms));
             drop(page);
             let has_events = !events.is_empty();
             if has_events {
                 self.send(events).await?;
             }
             // The cursor advances only after the send, so an `end` event resumes before an unsent page.
-            self.cursor = cursor;
+            (self.cursor, self.stamp) = (cursor, stamp.or(self.stamp));
             if !has_events && self.last_sent.elapsed() > HEARTBEAT_INTERVAL {
                 self.heartbeat().await?;
             }
@@ -270,11 +283,33 @@ impl Reader {
     }
 
     async fn heartbeat(&mut self) -> Result<(), StreamEndReason> {
+        let zxid = self.cursor.zxid;
+        // A cursor that is ahead of this member belongs to the reader's history, whose time is unknown here.
+        if self.subscription.has_stamps
+            && self.stamp.is_none_or(|it| it.0 != zxid)
+            && self.ring.head() >= Some(zxid)
+        {
+            let time_ms = self
+                .streams
+                .stamps
+                .time_of(&self.ring, zxid, false)
+                .await
+                .ok()
+                .flatten();
+            self.stamp = time_ms.map(|time_ms| (zxid, time_ms));
+        }
         self.send(self.heartbeat_text()).await
     }
 
+    fn stamped_cursor(&self) -> StampedCursor {
+        let stamp = self
+            .stamp
+            .filter(|(zxid, _)| *zxid == self.cursor.zxid && self.subscription.has_stamps);
+        StampedCursor(self.cursor, stamp.map(|(_, time_ms)| time_ms))
+    }
+
     fn heartbeat_text(&self) -> Bytes {
-        heartbeat(self.cursor, self.head()).into()
+        heartbeat(self.stamped_cursor(), self.head()).into()
     }
 
     /// The last transaction of this member.

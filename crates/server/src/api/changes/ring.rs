@@ -107,6 +107,15 @@ impl PageRing {
         })
     }
 
+    /// Returns the time of a transaction that is in memory.
+    pub(super) fn time_of(&self, zxid: i64) -> Option<i64> {
+        let state = self.state.lock();
+        let pages = &state.live.as_ref()?.pages;
+        pages
+            .get(pages.partition_point(|page| page.upto < zxid))?
+            .time_of(zxid)
+    }
+
     /// Lets the thread exit as soon as it has no readers.
     pub(super) fn close(&self) {
         self.state.lock().is_closed = true;

@@ -1,7 +1,7 @@
 //! Filters the changes of a page by a reader's prefixes and permissions.
 
 use super::acl_index::{AclIndex, Change, parent, path_hashes};
-use super::cursor::Cursor;
+use super::cursor::{Cursor, StampedCursor};
 use super::page::{ChangePage, ChangeVisibility, DataMode};
 use super::restrictions::{ReadRestrictions, may_read};
 use crate::api::visibility::ReadPermissions;
@@ -20,6 +20,8 @@ pub(super) struct Subscription {
     pub(super) ids: Vec<Id<'static>>,
     /// Whether the reader is exempt from the ACLs of nodes.
     pub(super) bypasses_acls: bool,
+    /// Whether its cursors have the time of their transaction.
+    pub(super) has_stamps: bool,
 }
 
 impl Subscription {
@@ -100,14 +102,20 @@ impl Subscription {
             && !visibility.has_subtree_acls()
             && self.prefixes == ["/"]
         {
-            return page.text(self.data, disclosure).bytes.clone();
+            return page
+                .text(self.data, disclosure, self.has_stamps)
+                .bytes
+                .clone();
         }
         let mut events = Vec::new();
         // A heartbeat completes a transaction whose last changes are filtered out.
         let is_open = |cursor: &Cursor| !cursor.is_end();
         let mut open = Some(cursor).filter(is_open);
         let end = |events: &mut Vec<u8>, open: Cursor| {
-            let cursor = Cursor::end_of(open.zxid);
+            let cursor = StampedCursor(
+                Cursor::end_of(open.zxid),
+                page.time_of(open.zxid).filter(|_| self.has_stamps),
+            );
             events.extend_from_slice(heartbeat(cursor, head).as_bytes());
         };
         for (index, change) in page.changes.iter().enumerate().skip(seen) {
@@ -119,7 +127,10 @@ impl Subscription {
                 if let Some(open) = open.filter(|open| open.zxid != change.cursor.zxid) {
                     end(&mut events, open);
                 }
-                events.extend_from_slice(page.text(self.data, disclosure).event(index));
+                events.extend_from_slice(
+                    page.text(self.data, disclosure, self.has_stamps)
+                        .event(index),
+                );
                 open = Some(change.cursor).filter(is_open);
             }
         }
@@ -147,6 +158,6 @@ fn under_subtree_acls(
 }
 
 /// Encodes a heartbeat: the reader's cursor and the member's last transaction.
-pub(super) fn heartbeat(cursor: Cursor, head: i64) -> String {
+pub(super) fn heartbeat(cursor: StampedCursor, head: i64) -> String {
     format!("event: heartbeat\nid: {cursor}\ndata: {{\"zxid\":\"0x{head:x}\"}}\n\n")
 }

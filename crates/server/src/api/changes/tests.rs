@@ -110,6 +110,7 @@ fn subscription(user: Option<&'static str>, prefix: &str) -> Subscription {
         id: Some(user.into()),
     };
     Subscription {
+        has_stamps: false,
         prefixes: vec![prefix.to_owned()],
         data: DataMode::Full,
         ids: user.map(id).into_iter().collect(),
