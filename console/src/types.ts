@@ -370,6 +370,7 @@ export interface PreviewChange {
 export type PreviewKind = "create" | "change" | "delete";
 
 export interface PreviousNode {
+  acl?: AclEntry[];
   data?: string | null;
   dataOmitted?: boolean;
   encoding?: Encoding;
@@ -462,7 +463,10 @@ export type ReplayRecord = { client?: SessionClient | null; nodes: ReplayChange[
 
 export interface ReplayResult {
   complete: boolean;
+  earlier_nodes?: number | null;
+  earlier_zxid?: HexId | null;
   history_start?: HexId | null;
+  history_start_ms?: number | null;
   omitted: number;
   records: ReplayRecord[];
   unavailable: string[];

@@ -10,6 +10,7 @@ import { to } from '../route';
 import { bytes, SafeText, time, When } from '../text';
 import type { History, HistoryChange } from '../types';
 import { ClientName } from '../views/session-history';
+import { DeletedNodes } from './deleted';
 import { parentOf } from './store';
 
 const BATCH_SIZE = 20;
@@ -40,7 +41,7 @@ export function HistoryView({ path, isMissing = false }: { path: string; isMissi
     );
   return (
     <>
-      {isMissing && changes[0]?.kind === 'delete' && <Restore deletion={changes[0]} />}
+      {isMissing && changes[0]?.kind === 'delete' && <Restore path={path} deletion={changes[0]} />}
       {isMissing && changes.length > 0 && <h2>History</h2>}
       {changes.length === 0 && <p class="pending">{emptyText(isMissing, next !== null)}</p>}
       <ol class="history">
@@ -59,6 +60,7 @@ export function HistoryView({ path, isMissing = false }: { path: string; isMissi
           Older changes
         </button>
       )}
+      <DeletedNodes key={path} path={path} />
     </>
   );
 }
@@ -68,7 +70,9 @@ function emptyText(isMissing: boolean, hasOlder: boolean) {
   return isMissing ? 'The log has no earlier node of this name.' : 'The log no longer contains changes to this node.';
 }
 
-function Restore({ deletion }: { deletion: HistoryChange }) {
+const shellWord = (text: string) => (/^[\w/.:@=,-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
+
+function Restore({ path, deletion }: { path: string; deletion: HistoryChange }) {
   if (deletion.session_ended) {
     return (
       <p>
@@ -80,12 +84,11 @@ function Restore({ deletion }: { deletion: HistoryChange }) {
   return (
     <section class="restore" aria-label="Restore">
       <p>
-        It was deleted <When ms={deletion.time_ms} />. To bring it back, revert that transaction:
+        It was deleted <When ms={deletion.time_ms} />. To bring it back, with the nodes that were deleted below it:
       </p>
-      <pre>zooid undo {deletion.zxid} --context NAME</pre>
+      <pre>zooid undo {shellWord(path)} --context NAME</pre>
       <p class="quiet-text">
-        On a member's host, use <code>-c zoo.cfg</code> instead of a context. The transaction may have changed other nodes too:
-        add <code>--dry-run</code> to list them first.
+        On a member's host, use <code>-c zoo.cfg</code> instead of a context. Add <code>--dry-run</code> to list the nodes first.
       </p>
     </section>
   );

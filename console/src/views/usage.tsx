@@ -79,8 +79,8 @@ function Row({ path, now, before }: { path: string; now: Scrape; before: Scrape 
   const amount = (used: number | undefined, limit: number | undefined, form: (value: number) => string) =>
     (used === undefined ? 'counting' : form(used)) + (limit === undefined ? '' : ` of ${form(limit)}`);
   const ratio = of('quota_used_ratio');
-  const wasListed = before && value(before, 'subtree_requests_total', { path }) !== undefined;
-  const requests = wasListed ? rate(now, before, 'subtree_requests_total', { path }) : undefined;
+  const wasListed = before && value(before, 'subtree_sampled_requests_total', { path }) !== undefined;
+  const requests = wasListed ? rate(now, before, 'subtree_sampled_requests_total', { path }) : undefined;
   const cells = [
     amount(of('nodes'), of('quota_nodes'), count),
     amount(of('data_bytes'), of('quota_bytes'), bytes),

@@ -461,6 +461,10 @@ const CHECKS = {
     await page.getByText('No earlier node of this name is visible to you.').waitFor();
     await logInAsAdministrator(page);
     await page.getByRole('region', { name: 'Restore' }).waitFor();
+    await page.evaluate((hash) => location.assign(hash), `${address('app')}?show=history`);
+    await page.getByRole('heading', { name: 'History' }).waitFor({ state: 'hidden' });
+    await page.getByRole('button', { name: 'Deleted nodes below' }).click();
+    await page.getByRole('region', { name: 'Deleted nodes' }).getByRole('link', { name: '/app/former/child' }).waitFor();
   },
 
   'an ephemeral node leads to its session, also after that has ended': async ({ open, page, ensemble }) => {
