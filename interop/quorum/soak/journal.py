@@ -41,7 +41,7 @@ class Fault:
 
 @dataclass
 class Stop:
-    """A stop that `zooid status --may-stop` allowed while no other member had a fault younger than `syncLimit`."""
+    """A stop that `zooid status --may-stop` or `/stopz` allowed while no other member had a fault younger than `syncLimit`."""
 
     host: str
     asked: float

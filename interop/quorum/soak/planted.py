@@ -196,6 +196,13 @@ def leak_descriptors(soak: Soak) -> None:
         stream.detach()
 
 
+def repeat_an_old_answer(soak: Soak) -> None:
+    historian, run = soak.historian, soak.historian.run
+    eventually(lambda: run("show", COUNTER).returncode == 0, "an answer")
+    old = run("show", COUNTER)
+    historian.run = lambda *words: old if words[0] == "show" else run(*words)
+
+
 def leak_files(soak: Soak) -> None:
     for number in range(resources.MAX_FILES_OF_A_KIND + 1):
         (soak.site.members[0].data / f"upload.{number}.tmp").touch()
@@ -211,6 +218,7 @@ PLANTED: dict[str, tuple[Callable[[Soak], None], str]] = {
     "progress": (never_release_the_lock, "['lock']"),
     "watches": (drop_a_watch_event, "a persistent watch skipped"),
     "stream": (drop_a_stream_event, "where the ledger has"),
+    "history": (repeat_an_old_answer, "before the acknowledged write"),
     "standby": (write_to_the_standby, "/soak/stray"),
     "membership": (remove_a_voter, "has the voters"),
     "access": (change_one_members_password, "zk1 refuses the login"),

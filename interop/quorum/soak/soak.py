@@ -13,6 +13,7 @@ from harness.process import Process
 
 from . import actions, backup, health, invariants, membership, resources, stops
 from .deployment import Deployment
+from .history import Historian
 from .invariants import SERVICE_TIMEOUT_S
 from .journal import within
 from .ledger import ROOT, Ledger, differences, read_tree
@@ -44,6 +45,7 @@ class Soak:
         require(within(DEADLINE_S, lambda: self.stream.alive() and self.stream.read()), "the stream does not start")
         require(within(DEADLINE_S, lambda: self.link.alive() and self.link.has_copied(ROOT)), "the link does not start")
         self.monitor, self.baseline = Monitor(site), resources.Baseline(self.processes)
+        self.historian = Historian(site, self.ledger)
         self.rounds = self._resolved_round = 0
         self._was_hurried = False
         self.violations: list[tuple[str, str]] = []
@@ -66,6 +68,8 @@ class Soak:
         if ledger.history:
             with contextlib.suppress(wire.Gone), site.members[0].session(site.login) as session:
                 ledger.prune(session)
+        # The last release answers from its log, however far that is behind.
+        self.historian.is_paused = any(step.action == "release" for step in steps)
         self._act(steps)
         healed = time.time()
         self._check("service", self._service)
@@ -148,6 +152,7 @@ class Soak:
             self._check("fencing", lambda: invariants.fencing(ledger))
             self._check("watches", lambda: invariants.watches(ledger, self.workloads.watches))
             del self.workloads.watches[:-1]
+            self._check("history", self.historian.violations)
             self._check("stream", lambda: self.stream.violations(ledger))
             self._check("standby", lambda: self.link.violations(ledger))
 

@@ -1,21 +1,37 @@
-"""Stops members that `zooid status --may-stop` has cleared, and checks that writes continue without them."""
+"""Stops members that `zooid status --may-stop` or `/stopz` has cleared, and checks that writes continue without them."""
 
+import contextlib
+import http.client
+import itertools
 import time
 from collections.abc import Iterator
 
 from harness.expect import require
 
 from .deployment import Deployment
-from .host import Host
+from .host import HTTP_PORT, Host
 from .invariants import SERVICE_TIMEOUT_S
 from .journal import FULL, HUNG, SYNC_LIMIT_EVIDENT_S, Fault, Journal, Stop, timestamp, within
 from .ledger import Ledger
+
+PROBE_TIMEOUT_S = 10
+USES_PROBE = itertools.cycle([True, False])
+
+
+def passes_stopz(host: Host) -> bool:
+    with contextlib.suppress(OSError), contextlib.closing(http.client.HTTPConnection(host.ip, HTTP_PORT, timeout=PROBE_TIMEOUT_S)) as probe:
+        probe.request("GET", "/stopz")
+        return probe.getresponse().status == http.client.OK
+    return False
 
 
 def ask(site: Deployment, host: Host) -> float:
     """Fails unless the member may stop. Returns when the question was asked."""
     asked = time.time()
-    site.zooid("status", "--may-stop", host.sid)
+    if next(USES_PROBE) and passes_stopz(host):
+        site.journal.note(f"/stopz clears {host}")
+    else:
+        site.zooid("status", "--may-stop", host.sid)
     return asked
 
 

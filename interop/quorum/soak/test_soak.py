@@ -20,7 +20,7 @@ pytestmark = pytest.mark.root
 
 SHORT_SEED, SHORT_ROUNDS = 511848, 2
 """With TLS, required logins and a read-only zoo.cfg, it hangs and damages disks, replaces a member, and boots a clone."""
-CHEAP = "lost refused data counter transfers fencing watches stream restore status memory descriptors files".split()
+CHEAP = "lost refused data counter transfers fencing watches history stream restore status memory descriptors files".split()
 """These faults can share a round, and no check waits for a timeout because of them."""
 
 
