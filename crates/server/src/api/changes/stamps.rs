@@ -18,6 +18,8 @@ use zooid_runtime::admin::cluster;
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
 /// A member that does not answer must not delay a reader that fails over from it.
 const SURVEY_WAIT: Duration = Duration::from_millis(500);
+/// Without any answer yet, a busy member must not cost a reader its stamps.
+const FIRST_SURVEY_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) struct Stamps {
     server: Arc<Server>,
@@ -44,15 +46,17 @@ impl Stamps {
         let Some(own) = self.server.config().ensemble.as_ref().map(|it| it.sid) else {
             return true;
         };
-        let _ = timeout(SURVEY_WAIT, tokio::spawn(self.clone().survey())).await;
-        let (members, support) = (
-            cluster::membership(&self.server).members,
-            self.support.lock(),
-        );
-        members
-            .keys()
-            .filter(|id| **id != own)
-            .all(|id| support.get(id).copied().unwrap_or(has_one))
+        let members = cluster::membership(&self.server).members;
+        let others = || members.keys().filter(|id| **id != own);
+        let is_known = has_one || others().all(|id| self.support.lock().contains_key(id));
+        let wait = if is_known {
+            SURVEY_WAIT
+        } else {
+            FIRST_SURVEY_WAIT
+        };
+        let _ = timeout(wait, tokio::spawn(self.clone().survey())).await;
+        let support = self.support.lock();
+        others().all(|id| support.get(id).copied().unwrap_or(has_one))
     }
 
     async fn survey(self: Arc<Stamps>) {
