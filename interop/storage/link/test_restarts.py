@@ -64,6 +64,23 @@ def test_a_link_keeps_an_acl_that_another_client_has_set(folder):
     pair.end()
 
 
+def test_a_link_knows_its_own_acl_on_a_node_that_the_source_has_deleted_since(folder):
+    pair = Pair(folder)
+    pair.carry("gone")
+    pair.here.call(wire.SET_ACL, wire.set_acl("/app/gone", [(31, "world", "anyone"), (1, "ip", "10.0.0.1")]))
+    pair.carry("first")
+    pair.link.stop()
+    # The conflict makes the link read the other nodes of that multi.
+    pair.there.create("/copy/taken", b"local")
+    pair.here.call(wire.MULTI, wire.multi([(wire.CREATE, wire.create("/app/taken", b"")), (wire.SET, wire.set_data("/app/gone", b"1"))]))
+    pair.here.call(wire.SET_ACL, wire.set_acl("/app/gone", wire.OPEN))
+    pair.here.delete("/app/gone")
+    pair.link.start()
+    pair.carry("end")
+    assert "gone" not in pair.there.call(wire.CHILDREN, wire.reading("/copy")).names()
+    pair.end()
+
+
 @pytest.mark.parametrize("successor", ["promote", "restart"])
 def test_a_killed_link_leaves_its_counters_and_no_name_passes_for_one(folder, successor):
     pair = Pair(folder)

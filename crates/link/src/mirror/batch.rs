@@ -44,6 +44,8 @@ pub(crate) struct Write {
     pub(crate) action: Action,
     /// The expected version, if it is known.
     pub(crate) version: Option<Expected>,
+    /// For a delete: the version of the ACL that the link has written, in case the node stays.
+    pub(crate) acl_version: Option<i32>,
     /// The node and its parent as the source had them at this change, if the target may have expired them.
     pub(crate) expiring: Vec<(String, Node)>,
 }
@@ -81,6 +83,7 @@ impl Write {
             path,
             action,
             version: None,
+            acl_version: None,
             expiring: Vec::new(),
         }
     }
@@ -284,7 +287,7 @@ impl WrittenVersions {
                 }
                 Action::Delete => {
                     write.version = self.all.remove(&key);
-                    self.acls.remove(&key);
+                    write.acl_version = self.acls.remove(&key);
                 }
                 Action::Acl(..) => {}
             }
@@ -296,6 +299,9 @@ impl WrittenVersions {
         for write in writes.iter().rev() {
             if !write.is_acl() {
                 self.record(&write.path, write.version);
+            }
+            if let Some(version) = write.acl_version {
+                self.record_acl(&write.path, version);
             }
         }
     }
@@ -336,5 +342,10 @@ mod tests {
         let mut again = [write(Action::Delete)];
         versions.expect(&mut again);
         assert_eq!(again[0].version, at(1), "as before the second piece");
+        versions.record_acl("/a", 3);
+        versions.expect(&mut again);
+        assert!(!versions.is_own_acl("/a", 3));
+        versions.undo(&again);
+        assert!(versions.is_own_acl("/a", 3));
     }
 }

@@ -187,6 +187,8 @@ impl Target {
                 progress.report("reading the target", count, None);
                 let key = self.hasher.hash_one(&found.path);
                 let source = contents.0.get(&key);
+                // Also for a node that the source has deleted since: its ACL may have changed before that.
+                self.versions.record_acl(&found.path, found.stat.aversion);
                 let data = TargetData(short_hash(found.data.as_deref().unwrap_or_default()));
                 let replicated = source.and_then(|it| it.data);
                 let differs = replicated.is_some_and(|hash| !data.equals(hash));
@@ -212,7 +214,6 @@ impl Target {
                 if let Some(source) = source {
                     self.versions
                         .record(&found.path, Some(Expected::Version(found.stat.version)));
-                    self.versions.record_acl(&found.path, found.stat.aversion);
                     let (may_be_old, is_changed) = (
                         self.unverified.has_earlier_conflicts,
                         found.stat.aversion != 0,
