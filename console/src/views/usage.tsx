@@ -13,7 +13,15 @@ const MAX_ROWS = 20;
 /** The threshold of the alert ZooKeeperQuotaNearlyUsed. */
 const NEARLY_USED = 0.9;
 
-const NAMES = ['nodes', 'data_bytes', 'requests_total', 'quota_nodes', 'quota_bytes', 'quota_used_ratio', 'quotas_unlisted'];
+const NAMES = [
+  'nodes',
+  'data_bytes',
+  'sampled_requests_total',
+  'quota_nodes',
+  'quota_bytes',
+  'quota_used_ratio',
+  'quotas_unlisted',
+];
 const URL = `metrics?${NAMES.map((name) => `name[]=subtree_${name}`).join('&')}`;
 const HEADINGS = ['Nodes', 'Data', 'Quota used', 'Requests/s'];
 
@@ -40,7 +48,7 @@ export function SubtreeUsage() {
   if (!now) return null;
   const [ratios, sizes] = [byPath(now, 'quota_used_ratio'), byPath(now, 'data_bytes')];
   const order = (values: Map<string, number>, a: string, b: string) => (values.get(b) ?? -1) - (values.get(a) ?? -1);
-  const listed = new Set([...sizes.keys(), ...byPath(now, 'requests_total').keys()]);
+  const listed = new Set([...sizes.keys(), ...byPath(now, 'sampled_requests_total').keys()]);
   const paths = [...listed].sort((a, b) => order(ratios, a, b) || order(sizes, a, b));
   const [unlisted, unlistedRatio] = [value(now, 'subtree_quotas_unlisted') ?? 0, ratios.get('')];
   if (paths.length + unlisted === 0) return null;
