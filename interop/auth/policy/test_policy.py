@@ -370,7 +370,7 @@ def test_users_are_listed_and_their_hashes_stay_on_the_members(deploy):
 
     d = deploy(members=1, login=APP)
     host, secret = d.hosts[1], d.zooid("admin", "create", "ann", "--output", "-", "--for", "12h").stdout.strip()
-    for command, is_accepted in ("passwd", False), ("add", True), ("add", False), ("remove", True), ("add", True), ("passwd", True):
+    for command, is_accepted in ("passwd", False), ("add", True), ("add", True), ("remove", True), ("add", True), ("passwd", True):
         assert (d.zooid("user", command, "bob", input="secret", check=False).returncode == 0) == is_accepted, command
     users = [(one["name"], one["source"]) for one in json.loads(d.zooid("user", "list", "--json").stdout)]
     assert users == [("app", "password file"), ("bob", "policy")]

@@ -140,7 +140,7 @@ def test_enable_authentication_and_change_a_password(deploy, secure):
     assert f"{search.client_id[0]:#x}, " in refused(d, "passwd", "search", "--delete")
     d.zooid("passwd", "search", "--delete", "--force")
     eventually(lambda: not search.connected, "the removed user is disconnected")
-    assert "there is no user" in refused(d, "passwd", "search", "--delete")
+    assert "Nothing to do" in d.zooid("passwd", "search", "--delete").stdout
 
 
 def test_clients_that_would_be_locked_out_are_named(deploy):

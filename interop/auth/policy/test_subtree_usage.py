@@ -55,7 +55,7 @@ def test_each_tenant_has_its_own_usage(server):
     client.set("/apps/b", b"")
     rule(server, "remove", "/missing")
     for kind, expected in ("read", {"/apps": 3, "/apps/a": 2}), ("write", {"/apps": 1, "/apps/b": 1}):
-        counts = usage(server, "requests_total", f'kind="{kind}",')
+        counts = usage(server, "sampled_requests_total", f'kind="{kind}",')
         assert {path: count for path, count in counts.items() if count} == expected
         assert len(counts) == 4
 

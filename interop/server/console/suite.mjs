@@ -343,6 +343,9 @@ const CHECKS = {
     await card('riga').getByText('20 s', { exact: true }).waitFor();
     await card('rome').getByText('stopped').waitFor();
     await page.getByRole('region', { name: 'Write-fenced subtrees' }).getByRole('link', { name: '/app/jobs' }).waitFor();
+    await open('#/');
+    await page.locator('.findings li', { hasText: 'write fence' }).waitFor();
+    ensemble.shell(['addauth digest super:secret', 'delete /zooid/closed']);
   },
 
   'charts have percentiles of reads and writes': async ({ open, page, ensemble, home }) => {

@@ -17,7 +17,7 @@ NEW = (r"(request_seconds|request_stage_seconds|operation_|hot_|session_watches|
        r"|(peer_)?data_state|data_recovery|data_repairs_total|waiting_for_member|voter_impaired|certificate_renewal_overdue|writes_possibly_lost|scrub_|preserved_data_bytes"
        r"|access_rules_fingerprint|policy_has_access_rules|policy_fault"
        r"|client_addresses_at_limit|client_limit|client_connections_limit|hard_quotas_unenforced|tree_memory_|capacity_"
-       r"|max_buffer_bytes|fast_failover_|linearizable_reads_|session_lease_|log_since_snapshot_bytes|memory_used_bytes|subtree_).*")
+       r"|max_buffer_bytes|fast_failover_|linearizable_reads_|session_lease_|log_since_snapshot_bytes|history_seconds|memory_used_bytes|subtree_).*")
 """Names of docs/reference/metrics.md that only Zooid has."""
 
 REVIEWED = Reviewed(

@@ -38,7 +38,7 @@ def write_snapshots(server, count):
 
 
 @pytest.mark.java
-def test_the_default_purge_keeps_only_the_files_of_java(folder):
+def test_the_default_purge_keeps_a_day_and_the_files_of_java(folder):
     settings = ("snapCount=4", "preAllocSize=64")
     java = serve("j", folder, *settings)
     write_snapshots(java, 5)
@@ -50,6 +50,14 @@ def test_the_default_purge_keeps_only_the_files_of_java(folder):
     write_snapshots(server, 6)
     server.stop()
     assert inherited <= set(os.listdir(version_dir))
+    # A purge runs at each start, and keeps the last day.
+    own = files(server, "snapshot")
+    server = serve("z", folder, *settings)
+    eventually(lambda: "zk_history_seconds" in server.word("mntr zooid\n"), "the server reports its history")
+    server.stop()
+    assert own.keys() <= files(server, "snapshot").keys()
+    for path in own.values():
+        os.utime(path, (0, path.stat().st_mtime - 25 * 3600))
     server = serve("z", folder, *settings)
     wait_for_log(server, "purged old snapshots and logs")
     same(set(os.listdir(version_dir / "zooid-inherited")), inherited)

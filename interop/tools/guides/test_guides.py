@@ -364,4 +364,7 @@ def test_find_and_revert_a_change(site):
     with site.guide("guides/history") as guide:
         guide.run("log", poll=True)
         guide.run("undo")
+        require_data(site, "/app/config", b"color=green")
+        guide.run("--deleted", poll=True)
+        guide.run("undo /app")
     require_data(site, "/app/config", b"color=green")

@@ -294,7 +294,7 @@ def test_recovery(site, shell):
     shell.run("systemctl start zooid && zooid wait --value blue /app")
 
 
-@covers("log", "show", "diff", "undo", "changes .* --from 2h", "backup", "restore", full=30)
+@covers("log", "show", "diff", "undo", "changes .* --from 2h", "backup", "restore", full=33)
 def test_history(site, shell):
     shell.mount_apache_paths()
     library = shell.run("faketime -f +0 printenv LD_PRELOAD")
@@ -305,6 +305,8 @@ def test_history(site, shell):
     shell.run("echo admin.rateLimiterIntervalInMS=1 >> /etc/zooid/zoo.cfg")
     server = serve(shell)
     client = site.kazoo("zk1")
+    shell.run("zooid create /app/old gone && zooid rm -r /app")
+    shell.examples("undo /app --dry-run", "undo /app --since", prints="3 nodes")
     for selector in ("undo .* --dry-run", "undo .* --path", "undo"):
         client.set("/app/config", b"blue")
         shell.values["zxid"] = hex(client.set("/app/config", b"green").mzxid)

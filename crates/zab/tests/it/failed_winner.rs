@@ -65,10 +65,23 @@ fn others_elect_a_shorter_history_without_its_endorsement() {
 }
 
 #[test]
-fn winner_stands_at_once_if_the_others_are_no_quorum() {
+fn winner_completes_the_quorum_of_an_equal_history() {
     let mut net = firewalled(3);
     net.world.crash(1);
     net.until(500, |net| is_elected(net, 3));
+    net.until(ONE_ATTEMPT_MS, |net| net.serve_after(&[2, 3], 0));
+    assert!(is_elected(&net, 2));
+    net.world.check_invariants();
+}
+
+#[test]
+fn winner_stands_at_once_if_the_other_has_a_shorter_history() {
+    let mut net = firewalled(3);
+    net.cut(1, 2);
+    net.world.propose(1);
+    net.pass(10);
+    net.world.crash(1);
+    net.until(2_000, |net| is_elected(net, 3));
     net.until(ONE_ATTEMPT_MS, |net| !is_elected(net, 3));
     net.until(300, |net| is_elected(net, 3));
 }
