@@ -3,6 +3,7 @@
     ZOOID=target/release/zooid interop/run bench history [MILLIONS_OF_TRANSACTIONS...]
 """
 
+import math
 import os
 import statistics
 import subprocess
@@ -23,9 +24,13 @@ def cpu_s(server: Server) -> float:
 
 
 def cost_s(server: Server, *words: str) -> float:
+    """Infinite if the server refuses the question for its duration."""
     before = cpu_s(server)
     command = [ZOOID, *words, "--http-server", f"127.0.0.1:{server.admin_port}"]
-    require(subprocess.run(command, check=True, capture_output=True).stdout, f"{words} printed nothing")
+    done = subprocess.run(command, check=False, capture_output=True, text=True)
+    if "time limit" in done.stderr:
+        return math.inf
+    require(done.returncode == 0 and done.stdout, f"{words}: {done.stderr}")
     return cpu_s(server) - before
 
 
