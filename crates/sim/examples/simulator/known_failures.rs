@@ -10,12 +10,7 @@ pub(crate) struct KnownFailure {
     manual: &'static str,
 }
 
-pub(crate) const KNOWN_FAILURES: &[KnownFailure] = &[KnownFailure {
-    seed: 96760,
-    symptom: "R2: the history",
-    reason: "a foreign volume meets a leader that was reset, and got its history from a member that had run 0.1.0",
-    manual: "docs/reference/durability.md#undetectable-faults",
-}];
+pub(crate) const KNOWN_FAILURES: &[KnownFailure] = &[];
 
 impl KnownFailure {
     /// Prints the result of the replay. Returns whether the seed still fails as listed.
