@@ -1,7 +1,6 @@
 """Readers of the change stream on an ensemble whose members are killed. `--rounds` is the number of changes."""
 
 import contextlib
-import filecmp
 import json
 import os
 import random
@@ -82,6 +81,9 @@ def record(world: World) -> None:
     """Injects faults of every kind, and ends the writers and the readers. Only the first call has an effect."""
     if world.is_recorded:
         return
+    # A reader that starts while a member is down gets bare cursors, because that member's release is unknown.
+    for follower in world.followers:
+        eventually(lambda: follower.find(b'"kind":'), follower.log_tail)
     count = world.count
     steps = 6
     for step in range(steps):
@@ -118,7 +120,9 @@ def test_readers_get_equal_streams_despite_faults(world):
     record(world)
     paths = [follower.path for follower in world.followers]
     for path in paths[1:]:
-        require(filecmp.cmp(paths[0], path, shallow=False), f"{path} differs from {paths[0]}")
+        with open(paths[0]) as first, open(path) as other:
+            different = [(number, one[:150], two[:150]) for number, (one, two) in enumerate(zip_longest(first, other, fillvalue="")) if one != two]
+        require(not different, f"{path} differs from {paths[0]} in {len(different)} lines: {different[:2]}")
     note(f"{sum(1 for _ in changes(paths[0]))} changes")
 
 
