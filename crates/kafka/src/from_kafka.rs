@@ -241,7 +241,7 @@ impl KafkaImporter<'_> {
         self.read_changes(states, applied, add).await?;
         let mut nodes = target.find_conflicts(contents).await?;
         if !nodes.is_empty() {
-            let observe = |change: Change, is_replicated| {
+            let observe = |change: Change, is_replicated: bool| {
                 let Change {
                     path,
                     kind,
@@ -249,6 +249,9 @@ impl KafkaImporter<'_> {
                     acl,
                     ..
                 } = change.hashed();
+                if !is_replicated {
+                    nodes.observe_change(&path, kind);
+                }
                 if let Some(acl) = acl {
                     nodes.observe_acl(&path, acl, is_replicated);
                 }
@@ -260,6 +263,7 @@ impl KafkaImporter<'_> {
                 }
             };
             self.read_changes(states, applied, observe).await?;
+            nodes.complete();
         }
         target.keep_differing(nodes).await
     }

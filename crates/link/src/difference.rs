@@ -84,10 +84,20 @@ pub(crate) fn content_differences(
 pub(crate) async fn walk(
     client: &Client,
     roots: &[String],
+    visit: impl FnMut(Node),
+) -> anyhow::Result<()> {
+    walk_fields(client, roots, ReadFields::ALL, visit).await
+}
+
+/// Like [`walk`], but reads only `fields`.
+pub(crate) async fn walk_fields(
+    client: &Client,
+    roots: &[String],
+    fields: ReadFields,
     mut visit: impl FnMut(Node),
 ) -> anyhow::Result<()> {
     for root in roots {
-        let walker = Walker::new(client, root).fields(ReadFields::ALL);
+        let walker = Walker::new(client, root).fields(fields);
         let mut walker = walker
             .without_child_names()
             .skip(is_reserved)

@@ -151,7 +151,7 @@ impl DirectLink<'_> {
             read_past_values(source, target.map().source_roots(), period, &mut nodes).await
         {
             let reason = error.downcast::<StreamEndReason>()?;
-            tracing::warn!(%reason, "cannot check for conflicts in the nodes that the source has changed since the checkpoint");
+            tracing::info!(%reason, "the source does not show its earlier values");
         }
         target.keep_differing(nodes).await
     }

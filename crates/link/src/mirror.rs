@@ -7,12 +7,14 @@
 //! - `translate`: changes to writes; `batch`: writes and their expected versions
 //! - `pipeline`: sending and recovery; `conflict`, `decision`: rejected multis
 //! - `acl_check`: keeps data out of nodes that an earlier conflict left with another ACL
-//! - `kept`, `kept_nodes`: the conflicts that outlast a restart; `protection`: the subtree ACLs; `records`: stores both
+//! - `kept`, `kept_nodes`: the conflicts that outlast a restart; `checksum`: whether there can be any
+//! - `protection`: the subtree ACLs; `records`: stores both
 //! - `full_sync`: makes the target equal to a scan of the source, which `staging` holds
 //! - [`compare`], [`digest`]: compare the target with a scan
 
 mod acl_check;
 mod batch;
+mod checksum;
 pub mod compare;
 mod conflict;
 mod decision;
@@ -86,6 +88,8 @@ pub struct Target {
     versions: WrittenVersions,
     /// The target's transaction in which an earlier instance last wrote the state, or `i64::MAX`.
     checkpoint_zxid: i64,
+    /// The target subtrees that the stored checksum covers, which differ from the map's after a change of `--map`.
+    checksum_roots: Vec<String>,
     rules: RuleState,
     unverified: UnverifiedAcls,
     /// Hashes the target paths in the sets below.
@@ -166,6 +170,7 @@ impl Target {
             mut state,
             problems,
         } = Record::parse(&target.node, &bytes)?;
+        target.checksum_roots = state.map.values().cloned().collect();
         let options = &target.options;
         if !state.from.is_empty() && !options.from.is_empty() && state.from != options.from {
             bail!(
@@ -243,6 +248,7 @@ impl Target {
             in_flight: VecDeque::new(),
             versions: WrittenVersions::default(),
             checkpoint_zxid: i64::MAX,
+            checksum_roots: Vec::new(),
             rules: RuleState::default(),
             unverified: UnverifiedAcls::default(),
             hasher: RandomState::new(),

@@ -86,16 +86,14 @@ pub(crate) async fn read_past_values(
                 after,
                 before,
             } = serde_json::from_str(&event.data).context("invalid change event")?;
-            match (
-                kind,
-                before.as_ref().map(HashedValue::acl).transpose()?.flatten(),
-                after.acl()?,
-            ) {
-                (Kind::Set, ..) => {}
-                (Kind::Acl, Some(old), Some(new)) => [old, new]
-                    .into_iter()
-                    .for_each(|acl| nodes.observe_acl(&path, acl, false)),
-                _ => nodes.forget_acl(&path),
+            nodes.observe_change(&path, kind);
+            if kind == Kind::Acl {
+                // Zooid 0.1.4 does not show the old ACL.
+                let old = before.as_ref().map(HashedValue::acl).transpose()?.flatten();
+                for (acl, is_replicated) in [(old, true), (after.acl()?, false)] {
+                    acl.into_iter()
+                        .for_each(|acl| nodes.observe_acl(&path, acl, is_replicated));
+                }
             }
             if let Some(hash) = before.map(HashedValue::hash).transpose()?.flatten() {
                 nodes.observe_replicated(&path, &hash);
@@ -106,6 +104,6 @@ pub(crate) async fn read_past_values(
             }
         }
     }
-    nodes.complete_acls();
+    nodes.complete();
     Ok(())
 }

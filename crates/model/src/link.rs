@@ -74,6 +74,9 @@ pub struct State {
     /// The sequence counters that replicated children may have overtaken, by a hash of the target path.
     #[serde(rename = "pendingCounters", skip_serializing_if = "is_default")]
     pub pending_counters: BTreeMap<String, u32>,
+    /// A checksum of the versions that the target's nodes have if no other client has written to them.
+    #[serde(rename = "versionChecksum", skip_serializing_if = "is_default")]
+    pub version_checksum: Option<u32>,
 }
 
 impl Default for State {
@@ -98,6 +101,7 @@ impl Default for State {
             acl: Vec::new(),
             accepts_target_access: false,
             pending_counters: BTreeMap::new(),
+            version_checksum: None,
         }
     }
 }
@@ -253,6 +257,12 @@ mod tests {
             assert_eq!(record.problems.unreadable, unreadable);
             assert_eq!(String::from_utf8(record.to_bytes()).unwrap(), text);
         }
+    }
+
+    #[test]
+    fn the_checksum_is_optional() {
+        assert_eq!(state(WITHOUT_PROBLEMS).version_checksum, None);
+        assert_eq!(state(r#"{"versionChecksum":0}"#).version_checksum, Some(0));
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub struct ReplicationArgs {
     #[arg(long, value_enum, value_name = "MODE", default_value = "refuse")]
     conflicts: ConflictsArg,
     /// Let a full sync delete up to N nodes. Otherwise the link exits rather than delete more than half of the replica, or
-    /// delete or overwrite any node after the source was restored. The option covers one such rollback.
+    /// overwrite nodes whose only copy may be in the target, as after a restore of the source. The option covers one such rollback.
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     allow_deletes: usize,
     /// Do not install the source's subtree ACLs in the target, even if anyone can then read the copy.

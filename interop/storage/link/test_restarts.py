@@ -1,13 +1,14 @@
 """What a link has promised about conflicts and counters holds after a restart and a promotion."""
 
 import json
+import re
 
 import pytest
 
 from harness import wire
 from harness.expect import eventually
 
-from .linked import zooid
+from .linked import superuser, zooid
 from .pair import Pair
 
 
@@ -35,6 +36,54 @@ def test_a_restarted_link_keeps_what_other_clients_have_written(folder):
         pair.here.set(f"/app/{name}", b"3")
     pair.carry("end")
     assert {name: pair.there.get(f"/copy/{name}") for name in names} == dict.fromkeys(names, b"local") | {"untouched": b"2"}
+    pair.end()
+
+
+@pytest.mark.parametrize("foreign", [None, "data", "acl"])
+def test_without_the_past_of_the_source_a_link_overwrites_only_its_own_writes(folder, foreign):
+    pair = Pair(folder)
+    first, last = ([(31, "world", "anyone"), (1, "ip", f"10.0.0.{n}")] for n in (1, 2))
+    for name in ("both", "gone", "gone-later", "kept"):
+        pair.carry(name)
+        pair.here.set(f"/app/{name}", b"1")
+        pair.here.call(wire.SET_ACL, wire.set_acl(f"/app/{name}", first))
+    pair.carry("replicated")
+    # Neither deletions, a known conflict nor a restart may pass for another client's write.
+    pair.there.set("/copy/kept", b"local")
+    pair.here.set("/app/kept", b"2")
+    pair.here.delete("/app/gone")
+    pair.carry("past-the-conflict")
+    pair.link.stop()
+    pair.here.delete("/app/gone-later")
+    pair.link.start()
+    pair.carry("restarted")
+    if foreign == "data":
+        pair.there.set("/copy/both", b"local")
+    elif foreign == "acl":
+        pair.there.call(wire.SET_ACL, wire.set_acl("/copy/both", wire.OPEN))
+    pair.carry("unnoticed")
+    pair.link.stop()
+
+    member = pair.source.members[0]
+    member.stop()
+    member.settings["snapCount"] = "100"
+    pair.restart_source()
+    pair.here.call(wire.SET_ACL, wire.set_acl("/app/both", last))
+    for number in range(400):
+        pair.here.set("/app/both", b"%d" % number)
+    member.stop()
+    member.purge()
+    pair.restart_source()
+    pair.there = superuser(pair.target)
+    if foreign:
+        for _ in range(2):
+            said = pair.link.refusal("run", *pair.link.words)
+            assert "another client has written to the target" in said and "/copy/both" in said, said
+        assert pair.there.get("/copy/both") == (b"local" if foreign == "data" else b"1")
+        pair.link.words += re.findall(r"--allow-deletes \d+", said)[0].split()
+    pair.link.start()
+    pair.carry("end")
+    assert [pair.there.get(f"/copy/{name}") for name in ("both", "kept")] == [b"399", b"local"]
     pair.end()
 
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use zooid_client::{Acl, CreateMode, Op};
 
+use super::checksum::VersionChecksum;
 use super::kept_nodes::KeptNodes;
 use crate::change::NodeLifetime;
 use crate::node::Node;
@@ -222,10 +223,15 @@ impl Batch {
 pub(crate) struct WrittenVersions {
     hasher: RandomState,
     all: HashMap<u64, Expected>,
-    /// The versions of their ACLs, unless 0.
+    /// The versions of the nodes that only the target had when both trees were compared. A full sync does not own them.
+    extra: HashMap<u64, i32>,
+    /// The versions of all these nodes' ACLs, unless 0.
     acls: HashMap<u64, i32>,
     /// The paths that are [`Expected::Foreign`], also those that only an earlier instance has seen.
     pub(super) kept: KeptNodes,
+    checksum: VersionChecksum,
+    /// Set once every node of the target has been recorded.
+    pub(super) is_complete: bool,
 }
 
 impl WrittenVersions {
@@ -239,55 +245,85 @@ impl WrittenVersions {
         version == 0 || self.acls.get(&self.hasher.hash_one(path)) == Some(&version)
     }
 
-    pub(crate) fn record_acl(&mut self, path: &str, version: i32) {
+    /// Returns the checksum of all versions, if they are known.
+    pub(crate) fn checksum(&self) -> Option<u32> {
+        self.is_complete.then_some(self.checksum.0)
+    }
+
+    /// Returns the version that was recorded before, unless it was 0.
+    pub(crate) fn record_acl(&mut self, path: &str, version: i32) -> Option<i32> {
         let key = self.hasher.hash_one(path);
-        match version {
+        let before = match version {
             0 => self.acls.remove(&key),
             _ => self.acls.insert(key, version),
         };
+        self.checksum
+            .add(path, 0, version.wrapping_sub(before.unwrap_or(0)));
+        before
     }
 
     /// Makes room for `nodes` in total. Growing in steps would need twice the memory.
     pub(crate) fn reserve(&mut self, nodes: usize) {
-        let nodes = nodes.min(MAX_CACHED_NODES);
         self.all.reserve(nodes.saturating_sub(self.all.len()));
     }
 
     pub(crate) fn record(&mut self, path: &str, version: Option<Expected>) {
         self.kept.set(path, version == Some(Expected::Foreign));
-        let key = self.hasher.hash_one(path);
-        match version {
-            Some(version) if self.all.len() < MAX_CACHED_NODES || self.all.contains_key(&key) => {
-                self.all.insert(key, version);
-            }
-            _ => {
-                self.all.remove(&key);
-            }
+        self.replace(path, version);
+    }
+
+    /// Records a node that only the target has, without claiming it.
+    pub(crate) fn record_extra(&mut self, path: &str, version: i32) {
+        if self.of(path).is_none() && !self.kept.contains(path) {
+            let before = self.extra.insert(self.hasher.hash_one(path), version);
+            self.checksum
+                .add(path, version.wrapping_sub(before.unwrap_or(0)), 0);
         }
+    }
+
+    fn replace(&mut self, path: &str, version: Option<Expected>) -> Option<Expected> {
+        let key = self.hasher.hash_one(path);
+        let before = match version {
+            Some(version) => self.all.insert(key, version),
+            None => self.all.remove(&key),
+        };
+        let number = |expected| match expected {
+            Some(Expected::Version(version)) => version,
+            _ => 0,
+        };
+        let counted = self.extra.remove(&key).unwrap_or(number(before));
+        self.checksum
+            .add(path, number(version).wrapping_sub(counted), 0);
+        before
     }
 
     /// Sets the expected version of each write, and records the version that it produces.
     pub(crate) fn expect(&mut self, writes: &mut [Write]) {
         for write in writes {
-            let key = self.hasher.hash_one(&write.path);
+            let path = &write.path;
             match write.action {
                 Action::Create { .. } => {
-                    if self.all.len() < MAX_CACHED_NODES
-                        && self.all.insert(key, Expected::Version(0)) == Some(Expected::Foreign)
-                    {
-                        self.kept.set(&write.path, false);
+                    if self.replace(path, Some(Expected::Version(0))) == Some(Expected::Foreign) {
+                        self.kept.set(path, false);
                     }
                 }
                 Action::Set { .. } => {
-                    let known = self.all.get_mut(&key);
-                    write.version = known.as_deref().copied();
-                    if let Some(Expected::Version(version)) = known {
-                        *version = zooid_proto::version::next(*version);
+                    write.version = self.of(path);
+                    let found = match write.version {
+                        Some(Expected::Version(version)) => Some(version),
+                        Some(Expected::Foreign) => None,
+                        // The source had deleted the node by the time of the comparison.
+                        None => self.extra.get(&self.hasher.hash_one(path)).copied(),
+                    };
+                    if let Some(version) = found {
+                        write.version = Some(Expected::Version(version));
+                        let next = zooid_proto::version::next(version);
+                        self.replace(path, Some(Expected::Version(next)));
                     }
                 }
                 Action::Delete => {
-                    write.version = self.all.remove(&key);
-                    write.acl_version = self.acls.remove(&key);
+                    write.version = self.replace(path, None);
+                    write.acl_version = self.record_acl(path, 0);
                 }
                 Action::Acl(..) => {}
             }

@@ -31,6 +31,9 @@ impl Target {
         for Write { path, .. } in &batch.writes {
             let version = nodes[path].as_ref().and_then(|node| node.version);
             self.versions.record(path, version.map(Expected::Version));
+            if version.is_none() {
+                self.versions.record_acl(path, 0);
+            }
         }
         let policy = Policy {
             overwrites: self.options.conflicts == ConflictPolicy::Overwrite,

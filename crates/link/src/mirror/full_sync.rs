@@ -164,6 +164,14 @@ impl Target {
         let is_rollback = tree.may_be_older || self.has_unfinished_rollback().await?;
         let uses_consent = is_rollback && self.check_rollback(&differences)?;
         self.check_deletes(&differences, total)?;
+        if !self.versions.is_complete {
+            let replaced = differences
+                .iter()
+                .filter(|it| it.what != DifferenceKind::Extra);
+            let mut replaced: Vec<&str> = replaced.map(|it| &*it.path).collect();
+            replaced.dedup();
+            self.check_unverifiable(&replaced).await?;
+        }
         if let Some(rules) = &tree.rules {
             let others = foreign.iter().filter(|it| it.what == DifferenceKind::Extra);
             let others: Vec<&str> = others.map(|it| &*it.path).collect();
@@ -193,6 +201,7 @@ impl Target {
             self.versions
                 .record(&difference.path, Some(Expected::Foreign));
         }
+        self.start_checksum();
         let write_count = tree.nodes.count_missing() + differences.len();
         tracing::info!(
             nodes = tree.nodes.len(),
@@ -270,10 +279,11 @@ impl Target {
         walk(&self.client, roots, |found| {
             total += usize::from(found.stat.ephemeral_owner == 0);
             tree.progress.report("reading the target", total, None);
+            self.versions.record_acl(&found.path, found.stat.aversion);
             let Some(node) = tree.nodes.mark_present(&found.path) else {
+                self.versions.record_extra(&found.path, found.stat.version);
                 return differences.push(Difference::at(&found, DifferenceKind::Extra));
             };
-            self.versions.record_acl(&found.path, found.stat.aversion);
             let before = differences.len();
             differences.extend(content_differences(node.data, node.acl, &found, roots));
             // `split_by_owner` still needs the old version of a node that differs.

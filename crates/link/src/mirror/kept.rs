@@ -2,9 +2,9 @@
 //!
 //! A running link recognises such a node by its version. A new instance knows no versions, so it takes a node for
 //! another client's if it is in the stored set, if it is newer than the checkpoint, or if it has a value that the
-//! source has had neither at the checkpoint nor since.
+//! source has had neither at the checkpoint nor since. Where the source no longer shows those values, `checksum` decides.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher as _;
 
 use base64::Engine as _;
@@ -39,14 +39,17 @@ pub struct SourceContents(HashMap<u64, SourceContent>);
 impl SourceContents {
     /// Takes every node for one that has changed since the checkpoint.
     pub(crate) fn forget_data(&mut self) {
-        self.0.values_mut().for_each(|content| content.data = None);
+        self.0
+            .values_mut()
+            .for_each(|content| content.is_replicated = false);
     }
 }
 
 #[derive(Debug)]
 struct SourceContent {
-    /// `None` if the node has changed since the checkpoint.
     data: Option<PathHash>,
+    /// Whether the checkpoint covers the last change of the data.
+    is_replicated: bool,
     acl: u64,
 }
 
@@ -65,6 +68,8 @@ struct UnverifiedAcl {
     candidates: Vec<Vec<Acl<'static>>>,
     /// Whether they include the value at the checkpoint.
     is_complete: bool,
+    /// Whether the source is known to have changed it since.
+    is_changed: bool,
 }
 
 #[derive(Debug)]
@@ -72,6 +77,8 @@ struct UnverifiedNode {
     data: TargetData,
     /// Whether it differs from the source at the checkpoint, if that value is known.
     differs: Option<bool>,
+    /// Whether the source is known to have changed it since.
+    is_changed: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -107,16 +114,24 @@ impl UnverifiedNodes {
         }
     }
 
-    /// Takes a change that hides which ACL a node had before.
-    pub(crate) fn forget_acl(&mut self, path: &str) {
-        self.acls.remove(path);
+    /// Takes a change after the checkpoint.
+    pub fn observe_change(&mut self, path: &str, kind: Kind) {
+        if let Some(node) = self.data.get_mut(path) {
+            // A create is rejected if the target has the node.
+            node.is_changed |= matches!(kind, Kind::Set | Kind::Delete);
+        }
+        if let Some(node) = self.acls.get_mut(path) {
+            node.is_changed |= kind == Kind::Acl;
+        }
     }
 
-    /// Notes that all changes of ACLs since the checkpoint were observed, with the values that they replaced.
-    pub(crate) fn complete_acls(&mut self) {
-        self.acls
-            .values_mut()
-            .for_each(|node| node.is_complete = true);
+    /// Notes that all changes since the checkpoint were observed. The source's other nodes overwrite nothing.
+    pub fn complete(&mut self) {
+        self.data
+            .retain(|_, node| node.is_changed || node.differs.is_some());
+        for node in self.acls.values_mut() {
+            node.is_complete |= !node.is_changed;
+        }
     }
 
     /// Takes a deletion at or before the checkpoint, which voids the node's earlier values.
@@ -152,14 +167,12 @@ impl Target {
         // An ACL that cannot be replicated is reported when a change needs it.
         match ReplicaNodes::new(&self.options, &path, change) {
             Ok(Some(ReplicaNodes { node, .. })) if exists => {
-                let data = node
-                    .data
-                    .and_then(|hash| hash.first_chunk().copied())
-                    .filter(|_| is_replicated);
+                let data = node.data.and_then(|hash| hash.first_chunk().copied());
                 contents.0.insert(
                     key,
                     SourceContent {
                         data,
+                        is_replicated,
                         acl: self.acl_hash(&node.acl),
                     },
                 );
@@ -190,8 +203,8 @@ impl Target {
                 // Also for a node that the source has deleted since: its ACL may have changed before that.
                 self.versions.record_acl(&found.path, found.stat.aversion);
                 let data = TargetData(short_hash(found.data.as_deref().unwrap_or_default()));
-                let replicated = source.and_then(|it| it.data);
-                let differs = replicated.is_some_and(|hash| !data.equals(hash));
+                let is_equal = source.and_then(|it| it.data).map(|hash| data.equals(hash));
+                let differs = is_equal == Some(false) && source.is_some_and(|it| it.is_replicated);
                 // A later node that only the target has is no replica. A full sync decides about it.
                 let is_replica = source.is_some() || found.stat.czxid <= self.checkpoint_zxid;
                 if differs || is_replica && self.was_changed_by_others(&found.path, &found.stat) {
@@ -200,7 +213,7 @@ impl Target {
                     return;
                 }
                 if is_replica
-                    && replicated.is_none()
+                    && is_equal != Some(true)
                     && let Some(path) = self.options.map.from(&found.path)
                 {
                     unverified.data.insert(
@@ -208,8 +221,12 @@ impl Target {
                         UnverifiedNode {
                             data,
                             differs: None,
+                            is_changed: false,
                         },
                     );
+                }
+                if source.is_none() {
+                    self.versions.record_extra(&found.path, found.stat.version);
                 }
                 if let Some(source) = source {
                     self.versions
@@ -232,6 +249,7 @@ impl Target {
                                 hash,
                                 candidates: Vec::new(),
                                 is_complete: false,
+                                is_changed: false,
                             },
                         );
                     }
@@ -254,7 +272,7 @@ impl Target {
     /// Completes [`Target::find_conflicts`], once `nodes` has seen the values that the source still knows.
     ///
     /// # Errors
-    /// Those of [`Target::apply`].
+    /// The source's changes could overwrite another client's write, or those of [`Target::apply`].
     pub async fn keep_differing(&mut self, nodes: UnverifiedNodes) -> anyhow::Result<()> {
         let differing = nodes
             .data
@@ -263,6 +281,13 @@ impl Target {
         for path in differing.filter_map(|(path, _)| self.options.map.to(path)) {
             self.versions.record(&path, Some(Expected::Foreign));
         }
+        let data = nodes.data.iter().filter(|(_, node)| node.differs.is_none());
+        let acls = nodes.acls.iter().filter(|(_, node)| !node.is_complete);
+        let paths = data.map(|(path, _)| path).chain(acls.map(|(path, _)| path));
+        let paths: HashSet<String> = paths.filter_map(|path| self.options.map.to(path)).collect();
+        self.check_unverifiable(&Vec::from_iter(paths.iter().map(String::as_str)))
+            .await?;
+        self.start_checksum();
         for (path, node) in nodes.acls.into_iter().filter(|(_, node)| node.is_complete) {
             let Some(path) = self.options.map.to(&path) else {
                 continue;

@@ -827,3 +827,30 @@ async fn data_is_not_written_under_the_acl_of_a_parent_or_child() {
     }
     assert_eq!(client.get_acl(KEY).await.unwrap().0, private());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_sync_after_a_restart_overwrites_no_unnoticed_write() {
+    let server = Server::start().await;
+    let client = server.client().await;
+    let tree = |data| {
+        vec![
+            change(Kind::State, "/a", ""),
+            change(Kind::State, "/a/n", data),
+        ]
+    };
+    for data in ["1", "2", "3"] {
+        let mut link = target(&server, ConflictPolicy::Refuse).await;
+        link.copy(tree(data), json!("0x1"), 0).await.expect(data);
+    }
+    let mut link = target(&server, ConflictPolicy::Refuse).await;
+    link.copy(tree("3"), json!("0x1"), 0).await.unwrap();
+    client.set("/x/b/n", &b"theirs"[..], None).await.unwrap();
+    replicate(&mut link, change(Kind::Set, "/a", "later"))
+        .await
+        .unwrap();
+
+    let mut link = target(&server, ConflictPolicy::Refuse).await;
+    let error = link.copy(tree("4"), json!("0x2"), 0).await.unwrap_err();
+    assert!(error.to_string().contains("--allow-deletes 2"), "{error}");
+    assert_eq!(data(&client, "/x/b/n").await.as_deref(), Some("theirs"));
+}
