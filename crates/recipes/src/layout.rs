@@ -54,13 +54,34 @@ pub(crate) fn is_contender(name: &str) -> bool {
         .any(|label| label.matches(name))
 }
 
-/// The names that a participant of a lock or an election has.
+/// The kinds of names that a participant of a lock or an election has. A library recognises only one kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Namings {
-    /// It has a node with Curator's name.
-    pub curator: bool,
-    /// It has a node with kazoo's name.
-    pub kazoo: bool,
+pub struct Namings(u8);
+
+impl Namings {
+    const KAZOO: u8 = 1;
+    const MUTEX: u8 = 2;
+    const READ_WRITE: u8 = 4;
+    const LATCH: u8 = 8;
+
+    /// Adds the kind of a node's name.
+    #[must_use]
+    pub fn with(self, name: &str) -> Namings {
+        let kinds = [
+            (LOCK.kazoo, Namings::KAZOO),
+            (READ.kazoo, Namings::KAZOO),
+            (WRITE.curator, Namings::READ_WRITE),
+            (READ.curator, Namings::READ_WRITE),
+            (LATCH.curator, Namings::LATCH),
+        ];
+        let kind = kinds.iter().find(|(label, _)| name.contains(label));
+        Namings(self.0 | kind.map_or(Namings::MUTEX, |(_, kind)| *kind))
+    }
+
+    /// Whether it has the names of both libraries, as only Zooid's participants do.
+    pub fn is_pair(self) -> bool {
+        self.0.count_ones() > 1
+    }
 }
 
 /// Finds the participants that must wait, but whose library sees no reason to.
@@ -74,21 +95,10 @@ impl OverlapDetector {
     /// Takes the next participant in queue order, and returns whether it is one of those.
     pub fn add(&mut self, own: Namings, is_reader: bool) -> bool {
         let blockers = if is_reader { self.writers } else { self.all };
-        let is_seen = own.curator && blockers.curator || own.kazoo && blockers.kazoo;
-        for earlier in [&mut self.all]
-            .into_iter()
-            .chain((!is_reader).then_some(&mut self.writers))
-        {
-            earlier.curator |= own.curator;
-            earlier.kazoo |= own.kazoo;
-        }
-        blockers != Namings::default() && !is_seen
+        self.all.0 |= own.0;
+        self.writers.0 |= if is_reader { 0 } else { own.0 };
+        blockers.0 != 0 && blockers.0 & own.0 == 0 && !own.is_pair()
     }
-}
-
-/// Returns whether the node of a lock or an election has kazoo's name.
-pub(crate) fn is_kazoo(name: &str) -> bool {
-    stem(name).is_some_and(|stem| stem.ends_with(LOCK.kazoo) || stem.ends_with(READ.kazoo))
 }
 
 /// Lists a node's children. A missing node has none.
@@ -154,5 +164,34 @@ pub(crate) async fn reject_kazoo_leases(
     match data.is_some_and(|data| !data.is_empty() && data.iter().all(u8::is_ascii_digit)) {
         true => conflict(path, "a semaphore with kazoo's names", join(path, name)),
         false => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_library_waits_only_for_its_own_kind_of_name() {
+        for (first, second, overlaps) in [
+            ("lock- __lock__", "lock-", false),
+            ("lock- __lock__", "__lock__", false),
+            ("lock- __lock__", "__WRIT__", true),
+            ("lock- __lock__", "latch-", true),
+            ("__READ__ __rlock__", "lock-", true),
+            ("__READ__ __rlock__", "__WRIT__", false),
+            ("__READ__", "__rlock__", false),
+            ("lock-", "latch- __lock__", false),
+        ] {
+            let mut detector = OverlapDetector::default();
+            let found = [first, second].map(|names| {
+                let own = names.split(' ').fold(Namings::default(), Namings::with);
+                detector.add(
+                    own,
+                    names.contains(READ.curator) || names.contains(READ.kazoo),
+                )
+            });
+            assert_eq!(found, [false, overlaps], "{first}, {second}");
+        }
     }
 }

@@ -171,11 +171,8 @@ impl WaitQueue {
         let (mut all, mut detector) = (Vec::new(), OverlapDetector::default());
         // With `NamingConvention::Both`, one participant has two nodes.
         for own in nodes.chunk_by(|a, b| (a.session, a.fence) == (b.session, b.fence)) {
-            let has = |is_kazoo| own.iter().any(|it| layout::is_kazoo(it.name()) == is_kazoo);
-            let namings = Namings {
-                curator: has(false),
-                kazoo: has(true),
-            };
+            let names = own.iter().map(LockParticipant::name);
+            let namings = names.fold(Namings::default(), Namings::with);
             let overlaps = detector.add(namings, READ.matches(own[0].name()));
             all.push(LockParticipant {
                 overlaps,

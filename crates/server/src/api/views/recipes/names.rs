@@ -149,9 +149,8 @@ impl WaitQueue {
         ) {
             let own = self.namings.entry(czxid).or_default();
             let before = *own;
-            own.curator |= entry.by == CURATOR;
-            own.kazoo |= entry.by == KAZOO;
-            self.pairs += usize::from(*own != before && own.curator && own.kazoo);
+            *own = own.with(name);
+            self.pairs += usize::from(own.is_pair() && !before.is_pair());
         }
         self.has_reader |= entry.role == Role::Read;
         self.entries.push(entry);
@@ -201,7 +200,7 @@ impl WaitQueue {
         let (mut has_writer, mut detector) = (false, OverlapDetector::default());
         let namings = |one: &Entry| self.namings.get(&one.czxid).copied();
         let firsts = (self.entries.iter())
-            .filter(move |one| one.by == CURATOR || !namings(one).is_some_and(|it| it.curator));
+            .filter(move |one| one.by == CURATOR || !namings(one).is_some_and(Namings::is_pair));
         firsts.enumerate().map(move |(at, one)| {
             let holds = match one.role {
                 Role::Lock | Role::Write | Role::Leader => Some(at == 0),
