@@ -440,3 +440,18 @@ def test_a_default_lock_has_both_names_and_a_listing_flags_two_holders(tool: Too
         tool.run("create", "-p", f"/two/mixed/{name}")
     same([one["overlaps"] for one in tool.line("/two/mixed")], [False, True, False])
     require("two holders" in tool.complaints, tool.complaints)
+
+
+@pooled
+def test_an_inner_timeout_keeps_the_lock_for_a_slow_worker(tool: Tool) -> None:
+    # The worker ignores the signal, and ends only with its input.
+    script = "exec 3<&0; (trap '' TERM; echo $$ > timed-worker; read line <&3) & wait"
+    holder = tool.start("lock", "/timed", "--", "timeout", "600", "sh", "-c", script, stdin=subprocess.PIPE)
+    shell = int(tool.file("timed-worker"))
+    with open(f"/proc/{shell}/stat") as stat:
+        wrapper = int(stat.read().rpartition(")")[2].split()[1])
+    os.kill(wrapper, signal.SIGALRM)
+    wait_for_message(holder, "keeping /timed until these processes exit")
+    tool.run("lock", "--no-wait", "/timed", "true", code=1)
+    tool.end(holder, give=b"\n", code=124)
+    same(tool.line("/timed"), [])

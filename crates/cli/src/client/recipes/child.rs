@@ -31,6 +31,9 @@ const UPDATES_PER_TIMEOUT: u32 = 24;
 /// The longest interval between checks that the guard is alive.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The exit code of `timeout` after it has signalled its command.
+const TIMEOUT_EXIT_CODE: i32 = 124;
+
 /// The warning for a command that this process may not signal.
 const OTHER_USER_WARNING: &str = "zooid: the command runs as another user, so it cannot be stopped if the lock or lease is lost: start zooid \
      as that user, with `sudo zooid`, not `zooid … sudo`";
@@ -207,7 +210,7 @@ pub(super) async fn run(
             _ = &mut exit, if stragglers.is_none() => {
                 // A signal from the keyboard reaches the command and this process at the same time.
                 let _ = timeout(Duration::ZERO, signals.next()).await;
-                if held.is_none() || lost.is_some() || signals.check().is_ok() && child.wait()?.signal().is_none() {
+                if held.is_none() || lost.is_some() || signals.check().is_ok() && !reports_signal(child.wait()?) {
                     break;
                 }
                 tree.adopt(&marker);
@@ -328,6 +331,20 @@ async fn is_lost(held: Option<HeldResource<'_>>) -> LockLossReason {
         Some(held) => held.lost().await,
         None => std::future::pending().await,
     }
+}
+
+/// Whether a signal ended the command, or the program that it wraps: a shell then exits with 128 plus the signal.
+fn reports_signal(status: ExitStatus) -> bool {
+    let signals = [
+        Signal::HUP,
+        Signal::INT,
+        Signal::QUIT,
+        Signal::KILL,
+        Signal::TERM,
+    ];
+    status.code().is_none_or(|code| {
+        code == TIMEOUT_EXIT_CODE || signals.iter().any(|signal| code == 128 + signal.as_raw())
+    })
 }
 
 fn ended(status: ExitStatus) -> Termination {
