@@ -463,6 +463,7 @@ export type ReplayRecord = { client?: SessionClient | null; nodes: ReplayChange[
 
 export interface ReplayResult {
   complete: boolean;
+  current?: boolean | null;
   earlier_nodes?: number | null;
   earlier_zxid?: HexId | null;
   history_start?: HexId | null;

@@ -52,7 +52,7 @@ pub struct ReplayBudget {
     /// The last committed transaction. The log may continue with proposals.
     pub(crate) last_zxid: i64,
     /// Whether the history up to `last_zxid` has every write that was acknowledged before the request.
-    pub(crate) is_current: bool,
+    pub is_current: bool,
     exceeded: OnceLock<BudgetExceeded>,
 }
 

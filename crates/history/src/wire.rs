@@ -179,13 +179,20 @@ pub struct ReplayResult {
     earlier_nodes: Option<u64>,
     /// False if nodes were left out because the caller may not read them.
     complete: bool,
+    /// Whether the member had every write that was acknowledged before the request. Otherwise it answers only about the
+    /// past. Zooid 0.1.4 omits this, and may answer from an outdated log.
+    pub current: Option<bool>,
     /// For an administrator, if a `client` is unknown: each member that could not be asked, and why.
     pub unavailable: Vec<String>,
 }
 
 impl ReplayResult {
     /// Assembles a response.
-    pub fn new(records: Vec<ReplayRecord>, summary: QuerySummary) -> ReplayResult {
+    pub fn new(
+        records: Vec<ReplayRecord>,
+        summary: QuerySummary,
+        is_current: bool,
+    ) -> ReplayResult {
         ReplayResult {
             records,
             zxid: summary.zxid.map(HexId),
@@ -195,6 +202,7 @@ impl ReplayResult {
             earlier_zxid: summary.earlier.map(|it| HexId(it.first_zxid)),
             earlier_nodes: summary.earlier.map(|it| it.nodes),
             complete: !summary.has_hidden_nodes,
+            current: Some(is_current),
             unavailable: Vec::new(),
         }
     }

@@ -21,12 +21,15 @@ pub async fn get_json<T: DeserializeOwned>(
     request: (&str, &[(&str, String)]),
     timeout: Duration,
 ) -> anyhow::Result<T> {
-    Ok(get_json_from_others(members, &[], request, timeout)
-        .await?
-        .1)
+    Ok(
+        get_json_from_others(members, &[], request, timeout, |_| Ok(()))
+            .await?
+            .1,
+    )
 }
 
-/// Like [`get_json`], but skips the members with some indexes, and also returns the index of the one that answered.
+/// Like [`get_json`], but skips the members with some indexes, and those whose answer fails `check`. Also returns the
+/// index of the one that answered.
 ///
 /// # Errors
 /// See [`get_json`].
@@ -35,6 +38,7 @@ pub async fn get_json_from_others<T: DeserializeOwned>(
     skipped: &[usize],
     (route, parameters): (&str, &[(&str, String)]),
     timeout: Duration,
+    check: impl Fn(&T) -> Result<(), &'static str>,
 ) -> anyhow::Result<(usize, T)> {
     let urls = members.servers.iter().map(|server| address(server));
     let urls: Vec<_> = urls.collect::<Result<_, _>>()?;
@@ -57,7 +61,10 @@ pub async fn get_json_from_others<T: DeserializeOwned>(
         let failure = match client.send(Method::GET, url, |request| request).await {
             Ok(response) => match response.bytes().await {
                 Ok(body) => match serde_json::from_slice(&body) {
-                    Ok(value) => return Ok((index, value)),
+                    Ok(value) => match check(&value) {
+                        Ok(()) => return Ok((index, value)),
+                        Err(why) => why.to_owned(),
+                    },
                     Err(error) => format!("malformed response: {error}"),
                 },
                 Err(error) => cause(&error),

@@ -35,7 +35,6 @@ class Historian:
     def __init__(self, site: Deployment, ledger: Ledger) -> None:
         self.site, self.ledger = site, ledger
         self.run: Callable[..., subprocess.CompletedProcess[str]] = lambda *words: site.run(*words, "--json", quiet=True)
-        self.is_paused = False
         self._answers: list[Answer] = []
         threading.Thread(target=self._ask_forever, daemon=True).start()
 
@@ -80,5 +79,4 @@ class Historian:
     def _ask_forever(self) -> None:
         while True:
             time.sleep(random.uniform(*QUESTION_INTERVAL_S))
-            if not self.is_paused:
-                self.ask(random.choice(QUESTIONS))
+            self.ask(random.choice(QUESTIONS))

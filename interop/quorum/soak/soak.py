@@ -68,8 +68,6 @@ class Soak:
         if ledger.history:
             with contextlib.suppress(wire.Gone), site.members[0].session(site.login) as session:
                 ledger.prune(session)
-        # The last release answers from its log, however far that is behind.
-        self.historian.is_paused = any(step.action == "release" for step in steps)
         self._act(steps)
         healed = time.time()
         self._check("service", self._service)

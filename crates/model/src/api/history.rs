@@ -18,7 +18,7 @@ pub struct History {
     pub next: Option<HexId>,
     /// The oldest transaction that was searched.
     pub known_from: HexId,
-    /// Why changes may be missing: an unreadable backup or a gap in the log.
+    /// Why changes may be missing: an unreadable backup, a gap in the log, or a member that is behind.
     #[schema(required)]
     pub trouble: Option<String>,
 }

@@ -11,7 +11,9 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;
+use std::time::Duration;
 use zooid_http::{RequestControl, axum};
+use zooid_proto::client::SyncRequest;
 use zooid_proto::path::validate;
 use zooid_proto::{Jute, OpCode};
 
@@ -54,6 +56,9 @@ impl FromRequestParts<Arc<ApiState>> for RequestContext {
     }
 }
 
+/// A member that takes longer to reach its leader leaves the present to the others.
+pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+
 impl RequestContext {
     /// Submits a ZooKeeper request as this caller.
     pub(crate) async fn submit<'a>(
@@ -72,6 +77,15 @@ impl RequestContext {
     ) -> Result<Reply, Problem> {
         self.access.authorize().await?;
         self.api.submit(&self.principal, op, request).await
+    }
+
+    /// Waits briefly until this server has applied every acknowledged write, and returns whether it has.
+    pub(crate) async fn sync(&self) -> bool {
+        let request = SyncRequest {
+            path: Some("/".into()),
+        };
+        let synced = tokio::time::timeout(SYNC_TIMEOUT, self.submit(OpCode::Sync, &request));
+        matches!(synced.await, Ok(Ok(_)))
     }
 
     /// Parses the query string, rejecting parameters that are not in `known`.

@@ -175,11 +175,20 @@ impl RemoteEnsemble {
         let mut parameters = query.to_parameters();
         parameters.push(("data", with_data.to_string()));
         let request = ("/v1/replay", &parameters[..]);
+        // A transaction is either in a member's log or not found.
+        let is_exact = matches!(query, Query::Transaction { .. } | Query::Undo { .. });
+        let check = |result: &ReplayResult| match is_exact || result.current.is_some() {
+            true => Ok(()),
+            false => Err(
+                "it runs Zooid 0.1.4, whose history may be outdated: upgrade it, or read its files with --data-dir",
+            ),
+        };
         let result = block_on(get_json_from_others(
             &self.members,
             skipped,
             request,
             REPLAY_TIMEOUT,
+            check,
         ))?;
         let (member, result): (_, ReplayResult) =
             result.map_err(|error| anyhow!(shown(&format!("{error:#}"))))?;

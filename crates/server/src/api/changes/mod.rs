@@ -44,7 +44,7 @@ use stamps::Stamps;
 use std::io;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use subscription::Subscription;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
@@ -57,7 +57,7 @@ use zooid_http::axum::{Extension, Router};
 use zooid_http::{RequestControl, channel_body};
 use zooid_node::auth::SUPER;
 use zooid_node::{ConnWaker, feed};
-use zooid_proto::client::{Empty, SyncRequest};
+use zooid_proto::client::Empty;
 use zooid_proto::zxid::counter;
 use zooid_proto::{OpCode, path};
 use zooid_runtime::resources::memory_limit;
@@ -78,8 +78,6 @@ const CATCH_UP_TREE_SLOTS: usize = 1;
 
 /// The limit for large, unshared events in flight.
 const MAX_IN_FLIGHT_BYTES: usize = 64 << 20;
-
-const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Each change is compared with every prefix.
 const MAX_PREFIXES: usize = 100;
@@ -380,12 +378,8 @@ async fn reject_if_ahead(
         feed::committed(&context.api.server.shared)
             .filter(|last| reader::is_ahead_of(cursor, *last))
     };
-    let sync = SyncRequest {
-        path: Some("/".into()),
-    };
     if behind().is_some()
-        && let Ok(Ok(_)) =
-            tokio::time::timeout(SYNC_TIMEOUT, context.submit(OpCode::Sync, &sync)).await
+        && context.sync().await
         && let Some(committed) = behind()
     {
         return Err(match has_stamp {

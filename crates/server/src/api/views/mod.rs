@@ -276,6 +276,10 @@ async fn show_history(
         .text("before")
         .map(|text| parse_hex_id(text, "a zxid"))
         .transpose()?;
+    let is_current = before.is_some()
+        || Horizon::of(&context, PointInTime::Latest)
+            .await
+            .is_ok_and(|it| it.is_current);
     let permit = state.file_permit().await?;
     let (context, mut page) = compute(context, move |server, visibility| {
         // Held until the read ends, even if the client disconnects.
@@ -283,6 +287,14 @@ async fn show_history(
         history::page(server, visibility, &state.checkpoints, &path, before, limit)
     })
     .await?;
+    if !is_current {
+        let outdated =
+            "this member has no quorum, or its log is behind, so the newest changes may be missing";
+        page.trouble = Some(
+            page.trouble
+                .map_or(outdated.to_owned(), |more| format!("{outdated}; {more}")),
+        );
+    }
     history::clients::name_in_page(&context, &mut page).await;
     respond(context, move |_, _| Ok(page)).await
 }
@@ -298,7 +310,7 @@ async fn show_replay(
             .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?,
         with_data: query.text("data").is_none() || query.flag("data")?,
     };
-    let horizon = Horizon::of(&context, &request.query).await?;
+    let horizon = Horizon::of(&context, request.query.end()).await?;
     let permit = state.file_permit().await?;
     let guard = BudgetGuard::new(&context.api.server, &request.query, horizon);
     let budget = guard.0.clone();

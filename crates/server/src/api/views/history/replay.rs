@@ -1,7 +1,7 @@
 //! `GET /v1/replay`: answers the queries of `zooid log`, `show`, `diff` and `undo` from this member's snapshots and log.
 
 use super::past_access::PastAccess;
-use crate::api::context::RequestContext;
+use crate::api::context::{RequestContext, SYNC_TIMEOUT};
 use crate::api::problem::Problem;
 use crate::api::second_tree;
 use crate::api::visibility::ReadPermissions;
@@ -18,9 +18,8 @@ use zooid_http::axum::http::StatusCode;
 use zooid_model::api::json_len;
 use zooid_node::auth::SUPER;
 use zooid_node::{ServingMode, feed};
-use zooid_proto::client::SyncRequest;
+use zooid_proto::ErrorCode;
 use zooid_proto::zxid::counter;
-use zooid_proto::{ErrorCode, OpCode};
 use zooid_runtime::Server;
 use zooid_runtime::resources::memory_limit;
 
@@ -33,8 +32,6 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most bytes of JSON in a response. It is lower on a server with little memory.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
-/// A member that takes longer to reach its leader and write its log leaves the present to the others.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How much further each search goes back for changes that the caller may read.
@@ -58,14 +55,14 @@ pub(in crate::api::views) struct BudgetGuard(pub(in crate::api::views) Arc<Repla
 pub(in crate::api::views) struct Horizon {
     zxid: i64,
     /// Whether they have every write that was acknowledged before the request.
-    is_current: bool,
+    pub(in crate::api::views) is_current: bool,
 }
 
 impl Horizon {
-    /// Waits briefly for the files to catch up with the leader, unless they have all that the query needs.
+    /// Waits briefly for the files to catch up with the leader, unless they have all up to `end`.
     pub(in crate::api::views) async fn of(
         context: &RequestContext,
-        query: &Query,
+        end: PointInTime,
     ) -> Result<Horizon, Problem> {
         let shared = &context.api.server.shared;
         // An epoch's initial zxid is no transaction, and a member stores all earlier ones before it serves.
@@ -81,19 +78,10 @@ impl Horizon {
                 .map(stored)
                 .ok_or_else(|| problem(&OutdatedHistory.into()))
         };
-        let is_past =
-            matches!((query.end(), known()?), (PointInTime::Zxid(end), zxid) if end <= zxid);
+        let is_past = matches!((end, known()?), (PointInTime::Zxid(end), zxid) if end <= zxid);
         let catch_up = async {
-            if context.api.server.is_member() {
-                context
-                    .submit(
-                        OpCode::Sync,
-                        &SyncRequest {
-                            path: Some("/".into()),
-                        },
-                    )
-                    .await
-                    .ok()?;
+            if context.api.server.is_member() && !context.sync().await {
+                return None;
             }
             let committed = feed::committed(shared)?;
             while stored(committed) < committed {
@@ -165,6 +153,7 @@ pub(in crate::api::views) fn run(
             require_present_access(server, visibility, root)?;
         }
     }
+    let is_current = budget.is_current;
     let source = ReplaySource::of_member(&server.dirs, budget, max_response_bytes() / 2);
     let access = PastAccess::new(server, visibility, &source);
     let is_super = visibility.ids().iter().any(|id| id.scheme() == SUPER);
@@ -192,7 +181,7 @@ pub(in crate::api::views) fn run(
     };
     summary.omitted += records.omitted;
     let records = records.records.into_iter().map(|(record, _)| record);
-    Ok(ReplayResult::new(records.collect(), summary))
+    Ok(ReplayResult::new(records.collect(), summary, is_current))
 }
 
 /// Rejects a path that the caller may not read now, before any file is read.
