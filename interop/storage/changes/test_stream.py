@@ -81,9 +81,6 @@ def record(world: World) -> None:
     """Injects faults of every kind, and ends the writers and the readers. Only the first call has an effect."""
     if world.is_recorded:
         return
-    # A reader that starts while a member is down gets bare cursors, because that member's release is unknown.
-    for follower in world.followers:
-        eventually(lambda: follower.find(b'"kind":'), follower.log_tail)
     count = world.count
     steps = 6
     for step in range(steps):

@@ -339,6 +339,7 @@ async fn changes(
         ring,
         _guard: guard,
         _registration: api.server.register_stream(stream),
+        stamps_due: (!reads_zxids && !subscription.has_stamps).then(Instant::now),
         subscription,
         cursor,
         stamp,

@@ -59,6 +59,8 @@ pub(super) struct Reader {
     pub(super) stamp: Option<(i64, i64)>,
     /// The stamp of the request, if this member had not reached its transaction yet.
     pub(super) unverified: Option<(i64, i64)>,
+    /// When to ask again whether its cursors can get stamps, while a member runs 0.1.4.
+    pub(super) stamps_due: Option<Instant>,
     /// The initial scan, for `from=state`.
     pub(super) state: Option<TreeScan>,
     /// The last transaction that was committed at the time of the request, or whose effects the scan may include.
@@ -137,6 +139,11 @@ impl Reader {
                 .take_if(|(zxid, _)| self.ring.head() >= Some(*zxid))
             {
                 self.streams.stamps.verify(&self.ring, stamp).await?;
+            }
+            if self.stamps_due.is_some_and(|due| due <= Instant::now()) {
+                self.subscription.has_stamps = self.streams.stamps.poll();
+                self.stamps_due =
+                    (!self.subscription.has_stamps).then(|| Instant::now() + HEARTBEAT_INTERVAL);
             }
             let mut index = None;
             let page = match next {

@@ -40,23 +40,43 @@ impl Stamps {
         })
     }
 
-    /// Whether every member can resume from a stamped cursor, which 0.1.4 cannot. A reader that has one already shows
-    /// that the members which are down could.
+    /// Whether no member is known to run 0.1.4, which cannot resume from a stamped cursor. An unknown member does not
+    /// count: it would reject such a cursor with an error, whereas another history accepts a bare one.
     pub(super) async fn are_understood(self: &Arc<Stamps>, has_one: bool) -> bool {
+        if self.server.is_member() {
+            let is_known = has_one
+                || self
+                    .others()
+                    .iter()
+                    .all(|id| self.support.lock().contains_key(id));
+            let wait = if is_known {
+                SURVEY_WAIT
+            } else {
+                FIRST_SURVEY_WAIT
+            };
+            let _ = timeout(wait, tokio::spawn(self.clone().survey())).await;
+        }
+        self.were_understood()
+    }
+
+    /// Like [`Stamps::are_understood`], but answers from the last survey, and only starts the next one.
+    pub(super) fn poll(self: &Arc<Stamps>) -> bool {
+        tokio::spawn(self.clone().survey());
+        self.were_understood()
+    }
+
+    fn were_understood(&self) -> bool {
+        let others = self.others();
+        let support = self.support.lock();
+        others.iter().all(|id| support.get(id) != Some(&false))
+    }
+
+    fn others(&self) -> Vec<i64> {
         let Some(own) = self.server.config().ensemble.as_ref().map(|it| it.sid) else {
-            return true;
+            return Vec::new();
         };
         let members = cluster::membership(&self.server).members;
-        let others = || members.keys().filter(|id| **id != own);
-        let is_known = has_one || others().all(|id| self.support.lock().contains_key(id));
-        let wait = if is_known {
-            SURVEY_WAIT
-        } else {
-            FIRST_SURVEY_WAIT
-        };
-        let _ = timeout(wait, tokio::spawn(self.clone().survey())).await;
-        let support = self.support.lock();
-        others().all(|id| support.get(id).copied().unwrap_or(has_one))
+        members.keys().copied().filter(|id| *id != own).collect()
     }
 
     async fn survey(self: Arc<Stamps>) {
