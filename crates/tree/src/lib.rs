@@ -7,7 +7,7 @@
 //! - [`apply`]: applying transactions, both live and during replay
 //! - [`walk`]: incremental, consistent snapshots while transactions are applied
 //! - [`visit`]: incremental traversal that sees each node in its current state
-//! - [`listing`]: children in name order, one page at a time
+//! - [`listing`]: children in name order, one page at a time; `listing_cache`: whole listings
 //! - [`load`]: building a tree from a snapshot
 //! - [`acl`], [`owner`], [`quota`], [`digest`]: ACLs, node lifetimes, quotas and the tree digest
 //! - `reap`: the search for container and TTL nodes that are due for removal
@@ -22,6 +22,7 @@ mod counters;
 pub mod digest;
 mod index;
 pub mod listing;
+mod listing_cache;
 pub mod load;
 mod memory;
 mod name_index;

@@ -4,10 +4,11 @@
 //! larger one gets a sorted index when it is first paged, so all other directories pay nothing.
 
 use crate::arena::NodeId;
+use crate::listing_cache::{EncodedListing, ListingCache};
 use crate::name_index::IndexedDirectory;
 use crate::name_sort::sort_by_name;
 use crate::tree::{NodeRef, Tree, text};
-use std::sync::{Arc, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 use zooid_proto::Writer;
 
 /// The most children that one call of [`Tree::child_page`] returns.
@@ -25,8 +26,10 @@ const MIN_IDLE_CHANGES: usize = 1 << 20;
 const ESTIMATE_INTERVAL: usize = 128;
 /// A cached directory must be large enough for [`Tree::track_child`] to see its changes.
 const MIN_CACHED_CHILDREN: usize = 4 * ESTIMATE_INTERVAL;
-/// Bounds the cached listing, which `maxTreeBytes` does not count.
-const MAX_CACHED_BYTES: usize = 8 << 20;
+/// The cache of listings, which `maxTreeBytes` does not count, takes this much plus a fraction of the tree's memory.
+const MIN_CACHE_BYTES: usize = 8 << 20;
+const CACHE_DIVISOR: usize = 16;
+const MAX_CACHE_BYTES: usize = 1 << 30;
 
 /// The number of names that an estimate reads.
 const ESTIMATE_SAMPLES: usize = 16;
@@ -55,56 +58,57 @@ pub struct LargeListing {
 }
 
 impl NodeRef<'_> {
-    /// Appends the names of the children as a jute list. A long listing is cached, because all
-    /// watchers of a directory request it after each change.
+    /// Appends the names of the children as a jute list. A long listing is cached, because clients request it again and again.
     #[inline]
     pub fn write_children(&self, to: &mut Writer<'_>) {
-        to.count(Some(self.child_count()));
-        if self.child_count() < MIN_CACHED_CHILDREN || !self.write_cached_names(to) {
-            self.write_names(to);
+        if self.child_count() < MIN_CACHED_CHILDREN || !self.write_cached_children(to) {
+            self.write_children_once(to);
         }
+    }
+
+    /// Like [`NodeRef::write_children`], for a scan that should not displace the cached listings.
+    #[inline]
+    pub fn write_children_once(&self, to: &mut Writer<'_>) {
+        to.count(Some(self.child_count()));
+        self.children_bytes().for_each(|name| to.buf(Some(name)));
     }
 
     /// The size of the encoded names.
     pub fn listing_bytes(&self) -> usize {
         if self.child_count() >= MIN_CACHED_CHILDREN
-            && let Ok(Some((id, names))) = self.tree.listings.cached.lock().as_deref()
-            && *id == self.id
+            && let Some(listing) = self.cache().get(self.id)
         {
-            return names.len();
+            return listing.bytes.len();
         }
         self.children_bytes()
             .map(|name| LENGTH_BYTES + name.len())
             .sum()
     }
 
-    #[inline]
-    fn write_names(&self, to: &mut Writer<'_>) {
-        self.children_bytes().for_each(|name| to.buf(Some(name)));
+    fn cache(&self) -> MutexGuard<'_, ListingCache> {
+        let cache = self.tree.listings.cached.lock();
+        cache.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns `false` if the listing is too long to cache.
-    fn write_cached_names(&self, to: &mut Writer<'_>) -> bool {
-        let cache = || {
-            self.tree
-                .listings
-                .cached
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
+    fn write_cached_children(&self, to: &mut Writer<'_>) -> bool {
+        let mut write = |listing: &EncodedListing| {
+            to.count(Some(self.child_count()));
+            to.raw(&listing.bytes);
         };
-        let cached = cache().clone();
-        if let Some((_, names)) = cached.filter(|(id, _)| *id == self.id) {
-            to.raw(&names);
+        let cached = self.cache().get(self.id);
+        if let Some(listing) = cached {
+            write(&listing);
             return true;
         }
         let estimate = self.tree.estimate_listing(self.id);
-        if estimate > MAX_CACHED_BYTES {
+        if estimate > MIN_CACHE_BYTES {
             return false;
         }
-        let mut names = Vec::with_capacity(estimate);
-        self.write_names(&mut Writer::for_network(&mut names));
-        to.raw(&names);
-        *cache() = (names.len() <= MAX_CACHED_BYTES).then(|| (self.id, Arc::new(names)));
+        let listing = EncodedListing::new(self.children_bytes(), estimate);
+        write(&listing);
+        self.cache()
+            .insert(self.id, listing, self.tree.max_cache_bytes());
         true
     }
 }
@@ -173,9 +177,19 @@ impl Tree {
     /// A directory loses its listing state before it shrinks below [`ESTIMATE_INTERVAL`] children.
     /// Smaller ones can therefore skip this, and a reused node ID inherits nothing.
     fn track_child(&mut self, parent: NodeId, child: NodeId, is_added: bool) {
-        let cached = self.listings.cached.get_mut();
-        (cached.unwrap_or_else(PoisonError::into_inner)).take_if(|(id, _)| *id == parent);
-        let count = self.children_of(parent).len();
+        let (count, max_bytes) = (self.children_of(parent).len(), self.max_cache_bytes());
+        let cache = self
+            .listings
+            .cached
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner);
+        if count == ESTIMATE_INTERVAL {
+            cache.remove(parent);
+        } else {
+            let node = &self.nodes[child];
+            let added = is_added.then(|| self.payloads.name(node.payload));
+            cache.update(parent, added, node.pos as usize, max_bytes);
+        }
         if count.is_multiple_of(ESTIMATE_INTERVAL) {
             let is_leaving = !is_added && count == ESTIMATE_INTERVAL;
             if !is_leaving && self.estimate_listing(parent) >= LARGE_LISTING_BYTES {
@@ -198,6 +212,10 @@ impl Tree {
         } else {
             directory.remove(child, name_of);
         }
+    }
+
+    fn max_cache_bytes(&self) -> usize {
+        (MIN_CACHE_BYTES + self.memory_bytes() as usize / CACHE_DIVISOR).min(MAX_CACHE_BYTES)
     }
 
     /// Extrapolates the size of a getChildren reply from evenly spaced names.

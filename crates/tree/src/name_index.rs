@@ -4,9 +4,10 @@
 //! requests, and transactions then maintain it. The price is that a search reads every page.
 
 use crate::arena::NodeId;
+use crate::listing_cache::ListingCache;
 use crate::name_sort::NameSort;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 /// A full chunk is split in two, which bounds the IDs that an insert moves.
 const MAX_CHUNK: usize = 512;
@@ -19,8 +20,7 @@ pub(crate) struct Listings {
     pub(crate) indexes: Mutex<BTreeMap<NodeId, IndexedDirectory>>,
     /// Directories whose listing is close to the reply limit of Java clients.
     pub(crate) large: BTreeSet<NodeId>,
-    /// The encoded children of the last long listing, until that directory changes.
-    pub(crate) cached: Mutex<Option<(NodeId, Arc<Vec<u8>>)>>,
+    pub(crate) cached: Mutex<ListingCache>,
 }
 
 #[derive(Debug)]

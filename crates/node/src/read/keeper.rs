@@ -213,9 +213,13 @@ impl ReadContext<'_> {
         let needs_read = filter != ListFilter::All || with_stat || with_data;
         let mut count = 0;
         output.charge(3 * LENGTH_BYTES + STAT_BYTES)?;
-        for (name, child) in parent.child_nodes(0) {
+        // Names alone come from the cache of listings.
+        if !needs_read && matches!(output, Output::Measure { .. }) {
+            return output.charge(parent.listing_bytes());
+        }
+        for (name, child) in parent.child_nodes(0).take_while(|_| needs_read) {
             output.charge(LENGTH_BYTES + name.len())?;
-            if needs_read && !self.may_read_child(&child) {
+            if !self.may_read_child(&child) {
                 return Err(ErrorCode::NoAuth);
             }
             if is_selected(&child) {
@@ -236,7 +240,10 @@ impl ReadContext<'_> {
             let children = parent.child_nodes(0).take_while(move |_| is_wanted);
             children.filter(|(_, child)| is_selected(child))
         };
-        selected(true, to).for_each(|(name, _)| to.buf(Some(name.as_bytes())));
+        match needs_read {
+            true => selected(true, to).for_each(|(name, _)| to.buf(Some(name.as_bytes()))),
+            false => parent.write_children(to),
+        }
         if !matches!(op, ReadOp::GetChildren(_)) {
             to.raw(&parent.stat().bytes());
         }

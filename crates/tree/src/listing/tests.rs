@@ -200,25 +200,45 @@ fn a_directory_is_reported_while_its_listing_is_large() {
 }
 
 #[test]
-fn a_cached_listing_follows_changes_and_belongs_to_one_directory() {
-    let names = names(MIN_CACHED_CHILDREN + 1);
-    let mut tree = directory(&names);
+fn cached_listings_follow_their_directories() {
+    let mut live = names(MIN_CACHED_CHILDREN + 200);
+    let mut tree = directory(&live);
     (0..MIN_CACHED_CHILDREN).for_each(|n| create(&mut tree, &format!("/{n}")));
     let check = |tree: &Tree, path| {
-        let (node, mut expected) = (tree.get(path).unwrap(), Vec::new());
-        Writer::for_network(&mut expected).count(Some(node.child_count()));
-        node.write_names(&mut Writer::for_network(&mut expected));
-        for _ in 0..2 {
-            let mut listed = Vec::new();
-            node.write_children(&mut Writer::for_network(&mut listed));
-            assert!(listed == expected, "the listing of {path} is stale");
-            assert!(tree.listings.cached.lock().unwrap().is_some());
-        }
+        let (node, mut expected, mut listed) = (tree.get(path).unwrap(), Vec::new(), Vec::new());
+        node.write_children_once(&mut Writer::for_network(&mut expected));
+        node.write_children(&mut Writer::for_network(&mut listed));
+        assert!(listed == expected, "the listing of {path} is stale");
+        assert_eq!(node.listing_bytes(), expected.len() - LENGTH_BYTES);
+    };
+    let is_cached = |tree: &Tree, path| {
+        let node = tree.get(path).unwrap();
+        node.cache().get(node.id).is_some()
     };
     check(&tree, "/d");
-    delete(&mut tree, &format!("/d/{}", names[0]));
-    check(&tree, "/d");
-    create(&mut tree, "/d/new");
-    check(&tree, "/d");
     check(&tree, "/");
+    for step in 0..2000 {
+        match mix(step) % 4 {
+            0 => delete(&mut tree, &format!("/d/{}", live.pop().unwrap())),
+            1 => delete(
+                &mut tree,
+                &format!("/d/{}", live.swap_remove(mix(!step) as usize % live.len())),
+            ),
+            _ => {
+                live.push(format!(
+                    "new{step:0width$}",
+                    width = mix(!step) as usize % 7
+                ));
+                create(&mut tree, &format!("/d/{}", live[live.len() - 1]));
+            }
+        }
+        assert!(is_cached(&tree, "/d") && is_cached(&tree, "/"));
+        check(&tree, "/d");
+    }
+    // An ID that is reused must not inherit a listing.
+    for name in live {
+        delete(&mut tree, &format!("/d/{name}"));
+        is_cached(&tree, "/d");
+    }
+    assert!(!is_cached(&tree, "/d"));
 }
