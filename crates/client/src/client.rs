@@ -1,5 +1,6 @@
 //! The public client handle, which turns calls into requests and replies into values.
 
+pub(crate) mod batch;
 mod extensions;
 mod listing;
 mod renewal;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::client::batch::{BatchFields, NodeParts};
 use crate::session::administrator::DenialWait;
 use crate::{Acl, Client, CreateMode, Error, ErrorCode, NoReplyReason, Security, Stat};
 
@@ -70,6 +71,16 @@ pub async fn get_acl_and_type(
     path: &str,
 ) -> Result<(Vec<Acl<'static>>, Stat, Option<CreateMode>), Error> {
     client.get_acl_and_type(path).await
+}
+
+/// Reads the first of `paths`, which must not be empty, and as many of the next as one reply holds. A missing node is
+/// `None`. So is the whole result if the server offers no such request.
+pub async fn read_batch(
+    client: &Client,
+    paths: &[String],
+    fields: BatchFields,
+) -> Result<Option<Vec<Option<NodeParts>>>, Error> {
+    client.read_batch(paths, fields).await
 }
 
 /// Returns `path` with the client's chroot applied.

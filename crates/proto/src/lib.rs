@@ -42,6 +42,7 @@ mod java;
 pub mod keeper;
 pub mod leadership;
 pub mod members;
+pub mod node_batch;
 pub mod node_type;
 pub mod ops;
 pub mod paging;

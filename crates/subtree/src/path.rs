@@ -8,8 +8,8 @@ use zooid_proto::reserved::SYSTEM_SUBTREES;
 /// Returns the path of the child `name` of `parent`.
 pub fn child(parent: &str, name: &str) -> String {
     match parent {
-        "/" => format!("/{name}"),
-        parent => format!("{parent}/{name}"),
+        "/" => ["/", name].concat(),
+        parent => [parent, "/", name].concat(),
     }
 }
 
@@ -44,7 +44,7 @@ pub fn absolute(root: &str, relative: &str) -> String {
     match (root, relative) {
         ("/", "") => "/".to_owned(),
         ("/", relative) => relative.to_owned(),
-        (root, relative) => format!("{root}{relative}"),
+        (root, relative) => [root, relative].concat(),
     }
 }
 

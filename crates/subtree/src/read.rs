@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use zooid_client::internal::get_acl_and_type;
+use zooid_client::internal::{BatchFields, NodeParts, get_acl_and_type, read_batch};
 use zooid_client::{
     Acl, ChildPages, Client, CreateMode, Error, ErrorCode, NoReplyReason, Stat, Watch,
 };
@@ -70,7 +70,7 @@ pub struct Node {
     pub children: Arc<[String]>,
     /// The child watch, if one was requested.
     pub watch: Option<Watch>,
-    /// Replaces `children` with [`ReadOptions::paged`].
+    /// May replace `children` with [`ReadOptions::paged`].
     pub(crate) pages: Option<Box<ChildPages>>,
 }
 
@@ -207,11 +207,57 @@ pub(crate) async fn read_all(
     paths: Vec<String>,
     options: ReadOptions,
 ) -> Result<Vec<Option<NodeReadResult>>, Error> {
-    let mut reads = Vec::with_capacity(paths.len());
-    for path in paths {
-        reads.push(read(client, path, options));
+    let fields = BatchFields {
+        max_data_length: options
+            .fields
+            .data
+            .then_some(options.max_data_length.unwrap_or(i32::MAX)),
+        acl: options.fields.acl,
+        children: options.fields.children,
+    };
+    let (mut results, mut paths) = (Vec::with_capacity(paths.len()), paths.into_iter());
+    // After any failure, the single reads retry or find the node at fault.
+    while !(options.watch_children || paths.as_slice().is_empty())
+        && let Ok(Some(batch)) = read_batch(client, paths.as_slice(), fields).await
+    {
+        for (index, path) in append(&mut results, batch, &mut paths, fields) {
+            results[index] = Box::pin(read(client, path, options)).await?;
+        }
     }
-    try_join_all(reads).await
+    results.extend(try_join_all(paths.map(|path| read(client, path, options))).await?);
+    Ok(results)
+}
+
+/// Appends a batch to `results`. Returns the index and path of each node that has too many children for a batch.
+fn append(
+    results: &mut Vec<Option<NodeReadResult>>,
+    batch: Vec<Option<NodeParts>>,
+    paths: &mut std::vec::IntoIter<String>,
+    fields: BatchFields,
+) -> Vec<(usize, String)> {
+    let mut large = Vec::new();
+    for (parts, path) in batch.into_iter().zip(paths) {
+        results.push(match parts {
+            Some(NodeParts { children: None, .. }) if fields.children => {
+                large.push((results.len(), path));
+                None
+            }
+            parts => parts.map(|parts| {
+                let children = parts.children.filter(|names| !names.is_empty());
+                NodeReadResult::Node(Node {
+                    path,
+                    stat: parts.stat,
+                    data: parts.data,
+                    acl: parts.acl,
+                    mode: parts.mode,
+                    children: children.map(Arc::from).unwrap_or_default(),
+                    watch: None,
+                    pages: None,
+                })
+            }),
+        });
+    }
+    large
 }
 
 async fn read(

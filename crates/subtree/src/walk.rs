@@ -54,21 +54,31 @@ impl UnreadChildren {
         })
     }
 
-    async fn next_path(&mut self) -> Result<Option<String>, Error> {
+    /// Reads the next page if necessary, and returns whether any name remains.
+    async fn has_names(&mut self) -> Result<bool, Error> {
         if self.next == self.names.len()
             && let Some(pages) = &mut self.pages
             && let Some(names) = pages.next().await?
         {
             (self.names, self.next) = (names.into(), 0);
         }
-        let Some(name) = self.names.get(self.next) else {
+        if self.next == self.names.len() {
             self.unread = 0;
-            return Ok(None);
-        };
-        self.next += 1;
-        self.unread = self.unread.saturating_sub(1);
-        Ok(Some(child(&self.parent, name)))
+        }
+        Ok(self.next < self.names.len())
     }
+}
+
+/// Whether a node's data was too long to read ahead.
+fn lacks_data(visit: &NodeReadResult, options: ReadOptions) -> bool {
+    options.fields.data
+        && matches!(visit, NodeReadResult::Node(node) if node.data.is_none() && node.stat.data_length > MAX_PREFETCH_BYTES)
+}
+
+/// A position in the queue while a batch is read.
+enum Slot {
+    Unchanged(Item),
+    Requested { depth: usize },
 }
 
 enum Item {
@@ -157,9 +167,9 @@ impl Walker {
         self
     }
 
-    /// Leaves [`Node::children`] empty, and lists each directory page by page as the walk proceeds.
-    /// A directory must therefore stay readable until its last child has been visited. A walk that
-    /// reads data and ACLs also saves one request per leaf.
+    /// May leave [`Node::children`] empty, and lists a large directory page by page as the walk proceeds.
+    /// It must therefore stay readable until its last child has been visited. Without batched reads, a walk
+    /// that reads data and ACLs also saves one request per leaf.
     pub fn without_child_names(mut self) -> Walker {
         self.options.paged = true;
         self
@@ -240,13 +250,30 @@ impl Walker {
         if let Some(error) = &self.error {
             return Err(error.clone());
         }
-        let result = self.advance().await;
+        // An async function is compiled in its caller's crate, which may be optimised for size.
+        if let Some(visit) = self.pop_complete() {
+            return Ok(Some(visit));
+        }
+        let result = Box::pin(self.advance()).await;
         match &result {
             Ok(Some(visit)) => visit.path().clone_into(&mut self.current),
             Ok(None) => {}
             Err(error) => self.error = Some(error.clone()),
         }
         result
+    }
+
+    /// Returns the next node if that needs no request.
+    fn pop_complete(&mut self) -> Option<NodeReadResult> {
+        let (options, queue) = (self.options, &mut self.queue);
+        let is_complete =
+            |item: &mut Item| matches!(item, Item::Buffered(visit) if !lacks_data(visit, options));
+        let Item::Buffered(visit) = queue.pop_front_if(is_complete)? else {
+            return None;
+        };
+        self.buffered -= 1;
+        visit.path().clone_into(&mut self.current);
+        Some(*visit)
     }
 
     async fn advance(&mut self) -> Result<Option<NodeReadResult>, Error> {
@@ -289,16 +316,10 @@ impl Walker {
         &self,
         visit: NodeReadResult,
     ) -> Result<Option<NodeReadResult>, Error> {
-        let node = match visit {
-            NodeReadResult::Node(node)
-                if self.options.fields.data
-                    && node.data.is_none()
-                    && node.stat.data_length > MAX_PREFETCH_BYTES =>
-            {
-                node
-            }
-            visit => return Ok(Some(visit)),
-        };
+        if !lacks_data(&visit, self.options) {
+            return Ok(Some(visit));
+        }
+        let node = visit.readable()?;
         let fields = ReadFields {
             acl: false,
             ..ReadFields::CONTENT
@@ -334,10 +355,6 @@ impl Walker {
 
     /// Reads the next unread nodes in visit order, and puts them back at their queue positions.
     async fn read_ahead(&mut self) -> Result<(), Error> {
-        enum Slot {
-            Unchanged(Item),
-            Requested { depth: usize },
-        }
         let size = self.batch_size();
         let (mut slots, mut paths) = (Vec::new(), Vec::new());
         while paths.len() < size
@@ -349,14 +366,8 @@ impl Walker {
                 continue;
             };
             self.unread -= siblings.unread;
-            while paths.len() < size
-                && let Some(path) = siblings.next_path().await?
-            {
-                if !self.skip.as_ref().is_some_and(|skip| skip(&path)) {
-                    paths.push(path);
-                    let depth = siblings.depth;
-                    slots.push(Slot::Requested { depth });
-                }
+            while paths.len() < size && siblings.has_names().await? {
+                self.request(&mut siblings, size, (&mut paths, &mut slots));
             }
             self.unread += siblings.unread;
             // Only a full batch can have stopped before the end of the names.
@@ -364,7 +375,33 @@ impl Walker {
                 slots.push(Slot::Unchanged(Item::Unread(siblings)));
             }
         }
-        let mut visits = self.read_batch(paths).await?.into_iter();
+        let visits = self.read_batch(paths).await?;
+        self.put_back(slots, visits);
+        Ok(())
+    }
+
+    /// Adds the known names of `siblings` to a batch of at most `size` paths.
+    fn request(
+        &self,
+        siblings: &mut UnreadChildren,
+        size: usize,
+        (paths, slots): (&mut Vec<String>, &mut Vec<Slot>),
+    ) {
+        while paths.len() < size
+            && let Some(name) = siblings.names.get(siblings.next)
+        {
+            let (path, depth) = (child(&siblings.parent, name), siblings.depth);
+            (siblings.next, siblings.unread) =
+                (siblings.next + 1, siblings.unread.saturating_sub(1));
+            if !self.skip.as_ref().is_some_and(|skip| skip(&path)) {
+                paths.push(path);
+                slots.push(Slot::Requested { depth });
+            }
+        }
+    }
+
+    fn put_back(&mut self, slots: Vec<Slot>, visits: Vec<Option<NodeReadResult>>) {
+        let mut visits = visits.into_iter();
         let mut front = Vec::with_capacity(slots.len());
         for slot in slots {
             match slot {
@@ -379,7 +416,6 @@ impl Walker {
         for item in front.into_iter().rev() {
             self.queue.push_front(item);
         }
-        Ok(())
     }
 
     fn enqueue(&mut self, visit: NodeReadResult, depth: usize) {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use zooid_proto::client::{GetAclRequest, GetDataRequest, GetDataResponse};
 use zooid_proto::keeper::{self, FEATURE_FLAGS, Feature, Features, SubtreeRequest};
+use zooid_proto::node_batch::{READ_NODES, READ_NODES_FEATURE};
 use zooid_proto::node_type::{GET_ACL_AND_TYPE, GetAclAndTypeResponse, NODE_TYPE_FEATURE};
 use zooid_proto::ops::Request;
 use zooid_proto::paging::{FEATURES, LIST_PAGE, LIST_PAGE_FEATURE};
@@ -23,6 +24,7 @@ use crate::{Acl, CreateMode, Stat};
 pub(super) enum Extension {
     ListPage,
     NodeType,
+    ReadNodes,
     ListWithData,
     RemoveRecursive,
 }
@@ -34,6 +36,7 @@ impl Extension {
         match self {
             Extension::ListPage => (LIST_PAGE, None, OpCode::GetChildren2),
             Extension::NodeType => (GET_ACL_AND_TYPE, None, OpCode::GetAcl),
+            Extension::ReadNodes => (READ_NODES, None, OpCode::GetChildren2),
             Extension::ListWithData => (
                 keeper::op::LIST_WITH_STAT_AND_DATA,
                 Some(Feature::ListWithStatAndData),
@@ -54,6 +57,7 @@ struct Offered {
     connection: u64,
     list_page: Option<bool>,
     node_type: bool,
+    read_nodes: bool,
     keeper: Option<Features>,
 }
 
@@ -113,6 +117,7 @@ impl Attempt<'_> {
             let text = String::from_utf8_lossy(&data);
             known.list_page = Some(text.lines().any(|line| line == LIST_PAGE_FEATURE));
             known.node_type = text.lines().any(|line| line == NODE_TYPE_FEATURE);
+            known.read_nodes = text.lines().any(|line| line == READ_NODES_FEATURE);
         }
         if flag.is_some() && known.keeper.is_none() {
             let data = self.read_virtual_node(FEATURE_FLAGS).await?;
@@ -123,6 +128,7 @@ impl Attempt<'_> {
         Ok(match (flag, extension) {
             (Some(flag), _) => known.keeper.is_some_and(|flags| flags.contains(flag)),
             (None, Extension::NodeType) => known.node_type,
+            (None, Extension::ReadNodes) => known.read_nodes,
             (None, _) => known.list_page == Some(true),
         })
     }
@@ -203,14 +209,7 @@ impl Client {
             return Ok((acl, stat, None));
         };
         let reply: GetAclAndTypeResponse<'_> = call.body()?;
-        let ttl = CreateMode::Ttl(Duration::from_millis(reply.ttl_ms.unsigned_abs()));
-        let modes = [
-            CreateMode::Persistent,
-            CreateMode::Ephemeral,
-            CreateMode::Container,
-            ttl,
-        ];
-        let mode = modes.into_iter().find(|mode| mode.flags() == reply.flags);
+        let mode = create_mode(reply.flags, reply.ttl_ms);
         Ok((reply.acl.into_owned().unwrap_or_default(), reply.stat, mode))
     }
 
@@ -257,6 +256,18 @@ impl Client {
             }
         }
     }
+}
+
+/// Returns the mode that a server reports by its create flags.
+pub(super) fn create_mode(flags: i32, ttl_ms: i64) -> Option<CreateMode> {
+    let ttl = CreateMode::Ttl(Duration::from_millis(ttl_ms.unsigned_abs()));
+    let modes = [
+        CreateMode::Persistent,
+        CreateMode::Ephemeral,
+        CreateMode::Container,
+        ttl,
+    ];
+    modes.into_iter().find(|mode| mode.flags() == flags)
 }
 
 pub(super) fn encode<'a>(record: &impl Jute<'a>) -> Vec<u8> {

@@ -82,6 +82,7 @@ pub(crate) fn virtual_node<'s>(
             let lines = [
                 paging::LIST_PAGE_FEATURE,
                 zooid_proto::node_type::NODE_TYPE_FEATURE,
+                zooid_proto::node_batch::READ_NODES_FEATURE,
             ];
             Some(lines.join("\n").into_bytes().into())
         }

@@ -10,6 +10,7 @@ use crate::time::ClockReading;
 use std::sync::atomic::Ordering;
 use zooid_proto::client::{GetDataRequest, GetDataResponse, RequestHeader};
 use zooid_proto::keeper::op;
+use zooid_proto::node_batch::READ_NODES;
 use zooid_proto::node_type::GET_ACL_AND_TYPE;
 use zooid_proto::records::Stat;
 use zooid_proto::rule_list::RULE_LIST;
@@ -64,9 +65,10 @@ impl Conn {
             (Some(OpCode::Check), _) | (_, op::CHECK_NOT_EXISTS | op::CHECK_STAT) => {
                 (Some(OpCode::Exists), None)
             }
-            (_, op::FILTERED_LIST | op::LIST_WITH_STAT_AND_DATA | paging::LIST_PAGE) => {
-                (Some(OpCode::GetChildren2), None)
-            }
+            (
+                _,
+                op::FILTERED_LIST | op::LIST_WITH_STAT_AND_DATA | paging::LIST_PAGE | READ_NODES,
+            ) => (Some(OpCode::GetChildren2), None),
             (_, GET_ACL_AND_TYPE) => (Some(OpCode::GetAcl), None),
             (_, op::LIST_RECURSIVE) => (Some(OpCode::GetChildren), None),
             _ => (standard, None),

@@ -326,6 +326,7 @@ impl Conn {
         if let Some(weight) = self.sampler.next(batch.now.mono_ms) {
             let read = SampledRead {
                 op,
+                code: header.op,
                 body,
                 reply: &batch.out[before..],
                 started_us,

@@ -34,6 +34,8 @@ pub(super) struct RankedTotals {
 /// A read and its reply.
 pub(crate) struct SampledRead<'r> {
     pub op: OpCode,
+    /// The opcode on the wire, which differs for an extension.
+    pub code: i32,
     pub body: &'r [u8],
     pub reply: &'r [u8],
     /// The start time on the stage clock.
@@ -51,6 +53,7 @@ impl SampledRead<'_> {
     ) {
         let SampledRead {
             op,
+            code,
             body,
             reply,
             started_us,
@@ -74,9 +77,11 @@ impl SampledRead<'_> {
         let (client, times) = (handle.peer.ip(), (weight, reply.len()));
         let hottest = &shared.stats.hottest;
         hottest.note(Access::Read, path.as_deref(), client, times, now.mono_ms);
-        if let Some(path) = path
-            && let Some(bytes) = content(op, reply)
-        {
+        let bytes = match code {
+            zooid_proto::node_batch::READ_NODES => reply.len().checked_sub(REPLY_HEADER_BYTES),
+            _ => content(op, reply),
+        };
+        if let Some((path, bytes)) = path.zip(bytes) {
             let namespaces = &shared.stats.namespaces;
             namespaces.read(&path, bytes, weight);
         }

@@ -11,6 +11,7 @@ use zooid_proto::keeper::{
     CheckStatRequest, ListFilter, ListWithStatAndDataRequest, MULTI_END, Operation, ReadOp,
     SubtreeRequest, op, stat_matches,
 };
+use zooid_proto::node_batch::READ_NODES;
 use zooid_proto::node_type::GET_ACL_AND_TYPE;
 use zooid_proto::paging::LIST_PAGE;
 use zooid_proto::records::Stat;
@@ -75,6 +76,7 @@ impl ReadContext<'_> {
         let from = &mut Reader::of_request(body);
         match code {
             LIST_PAGE => self.list_page(body, out),
+            READ_NODES => self.read_nodes(body, out),
             GET_ACL_AND_TYPE => self.get_acl_and_type(read(from)?, out),
             op::CHECK_NOT_EXISTS => {
                 let r: CheckVersionRequest<'_> = read(from)?;

@@ -1,6 +1,7 @@
 //! Answers reads and watch requests from the local state. Everything here runs under the tree's
 //! read lock, so reading a value and setting a watch on it are atomic.
 
+mod batch;
 mod keeper;
 mod page;
 mod reply_memory;
@@ -24,7 +25,7 @@ use zooid_proto::client::{
     SetWatches2, SyncRequest, SyncResponse, WhoAmIResponse, create_mode, event,
 };
 use zooid_proto::jute::{List, Str};
-use zooid_proto::records::{Id, perms};
+use zooid_proto::records::{Acl, Id, perms};
 use zooid_proto::{ErrorCode, Jute, OpCode, Reader, Writer};
 use zooid_tree::{EphemeralType, Mode, NodeRef, Tree, WatchType, Watches};
 
@@ -335,12 +336,7 @@ impl ReadContext<'_> {
         request: GetAclRequest<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorCode> {
-        let (flags, ttl_ms) = match self.get_acl(request.path, out)?.owner_class() {
-            EphemeralType::Void | EphemeralType::Illegal => (create_mode::PERSISTENT, 0),
-            EphemeralType::Ephemeral(_) => (create_mode::EPHEMERAL, 0),
-            EphemeralType::Container => (create_mode::CONTAINER, 0),
-            EphemeralType::Ttl(ms) => (create_mode::PERSISTENT_WITH_TTL, ms),
-        };
+        let (flags, ttl_ms) = create_flags(&self.get_acl(request.path, out)?);
         let mut to = Writer::for_network(out);
         to.i32(flags);
         to.i64(ttl_ms);
@@ -357,22 +353,28 @@ impl ReadContext<'_> {
         if !self.allows(&node, wanted) {
             return Err(ErrorCode::NoAuth);
         }
-        let list = self.tree.acl(node.acl());
-        let list = if list.is_empty() {
-            acl::open()
-        } else if self.allows(&node, perms::ADMIN)
-            && check.is_none_or(|check| check.permits(&path, perms::ADMIN))
-        {
-            list.to_vec()
-        } else {
-            acl::masked(list)
-        };
         GetAclResponse {
-            acl: Some(list),
+            acl: Some(self.shown_acl(&node, self.sees_hashes(&node, &path))),
             stat: node.stat(),
         }
         .write(&mut Writer::for_network(out));
         Ok(node)
+    }
+
+    /// Whether the caller sees the password hashes in a node's ACL.
+    fn sees_hashes(&self, node: &NodeRef<'_>, path: &str) -> bool {
+        self.allows(node, perms::ADMIN)
+            && self
+                .subtree_check()
+                .is_none_or(|check| check.permits(path, perms::ADMIN))
+    }
+
+    fn shown_acl(&self, node: &NodeRef<'_>, sees_hashes: bool) -> Vec<Acl<'_>> {
+        match self.tree.acl(node.acl()) {
+            [] => acl::open(),
+            list if sees_hashes => list.to_vec(),
+            list => acl::masked(list),
+        }
     }
 
     fn get_ephemerals(&self, prefix: Str<'_>, out: &mut Vec<u8>) -> Result<(), ErrorCode> {
@@ -557,6 +559,16 @@ impl ReadContext<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns the flags and the TTL that create such a node.
+fn create_flags(node: &NodeRef<'_>) -> (i32, i64) {
+    match node.owner_class() {
+        EphemeralType::Void | EphemeralType::Illegal => (create_mode::PERSISTENT, 0),
+        EphemeralType::Ephemeral(_) => (create_mode::EPHEMERAL, 0),
+        EphemeralType::Container => (create_mode::CONTAINER, 0),
+        EphemeralType::Ttl(ms) => (create_mode::PERSISTENT_WITH_TTL, ms),
     }
 }
 

@@ -7,7 +7,7 @@ use zooid_proto::{ErrorCode, Jute, Reader, Writer};
 use zooid_tree::listing::MAX_PAGE_CHILDREN;
 
 /// A page ends with the name that brings it to this size.
-const MAX_PAGE_BYTES: usize = 128 << 10;
+pub(super) const MAX_PAGE_BYTES: usize = 128 << 10;
 
 impl ReadContext<'_> {
     /// Like getChildren, this needs READ on the parent only.

@@ -13,8 +13,10 @@ use zooid_client::{
 use zooid_proto::OpCode;
 use zooid_proto::keeper::FEATURE_FLAGS;
 use zooid_proto::keeper::op::{LIST_WITH_STAT_AND_DATA, REMOVE_RECURSIVE};
+use zooid_proto::node_batch::READ_NODES;
 use zooid_proto::paging::{FEATURES, LIST_PAGE};
 use zooid_subtree::{BatchWriter, Status, Walker, Write, delete_all};
+use zooid_subtree::{ReadFields, read_nodes};
 use zooid_test::Server;
 
 const GET_DATA: i32 = OpCode::GetData as i32;
@@ -262,4 +264,67 @@ async fn discovery_reports_a_missing_login() {
     let error = client.list_children("/").await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::SessionClosedRequireSaslAuth));
     assert_eq!(proxy.take_opcodes(), [GET_DATA]);
+}
+
+#[tokio::test]
+async fn batched_reads_equal_single_reads() {
+    let server = Server::start().await;
+    let owner = server.client().await;
+    populate(&owner, "/wide", 2100, 4).await;
+    populate(&owner, "/long", 40, 9000).await;
+    let masked = [
+        Acl::new(perms::READ, "world", "anyone"),
+        Acl::new(perms::ALL, "digest", "ann:hash"),
+    ];
+    let shown = [Acl::new(perms::ALL, "world", "anyone"), masked[1].clone()];
+    let acls = [&masked[..], &masked, &shown, &masked[1..], &shown];
+    let values = [
+        None,
+        Some(Vec::new()),
+        Some(vec![1; 10_000]),
+        Some(vec![2; 300_000]),
+    ];
+    let modes = [
+        CreateMode::Persistent,
+        CreateMode::Ephemeral,
+        CreateMode::Container,
+    ];
+    for n in 0..60 {
+        let path = format!("/wide/{:04}/child", n * 7);
+        owner
+            .create(&path, values[n % 4].as_deref(), acls[n % 5], modes[n % 3])
+            .await
+            .unwrap();
+    }
+    for fields in [ReadFields::ALL, ReadFields::CHILDREN] {
+        let mut walks = Vec::new();
+        for is_legacy in [false, true] {
+            let (proxy, client) = Proxy::connect(&server, is_legacy).await;
+            let (mut walker, mut nodes) = (Walker::new(&client, "/").fields(fields), Vec::new());
+            while let Some(visit) = walker.next().await.unwrap() {
+                let path = visit.path().to_owned();
+                nodes.push((
+                    path,
+                    visit
+                        .readable()
+                        .ok()
+                        .map(|it| (it.stat, it.data, it.acl, it.children)),
+                ));
+            }
+            assert_eq!(proxy.take_opcodes().contains(&READ_NODES), !is_legacy);
+            walks.push(nodes);
+        }
+        assert!(walks[0].len() > 2200 && walks[0] == walks[1]);
+    }
+    let paths = ["/wide/0014/child", "/missing", "/wide/0007/child"].map(String::from);
+    let found = read_nodes(&owner, paths, ReadFields::CONTENT)
+        .await
+        .unwrap();
+    let found = found
+        .into_iter()
+        .map(|visit| visit?.readable().unwrap().mode);
+    assert_eq!(
+        Vec::from_iter(found),
+        [Some(modes[2]), None, Some(modes[1])]
+    );
 }

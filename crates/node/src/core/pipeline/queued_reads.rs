@@ -71,6 +71,7 @@ impl QueuedReads {
             let now_us = shared.stats.stages.now_us();
             let read = SampledRead {
                 op: request.op,
+                code: request.op.code(),
                 body: &request.body,
                 reply,
                 started_us: now_us.saturating_sub(ms as u64 * 1000),

@@ -14,6 +14,7 @@ use zooid_proto::keeper::{
     CheckStatRequest, FEATURE_FLAGS, FilteredListRequest, ListWithStatAndDataRequest, ReadOp,
     SubtreeRequest, WriteOp, op,
 };
+use zooid_proto::node_batch::{READ_NODES, ReadNodesRequest};
 use zooid_proto::node_type::GET_ACL_AND_TYPE;
 use zooid_proto::ops::Request;
 use zooid_proto::paging::{LIST_PAGE, ListPageRequest};
@@ -159,6 +160,11 @@ fn requests(code: i32, at: &str) -> Option<Vec<(RawRequest, i32)>> {
             op::REMOVE_RECURSIVE => write(WriteOp::RemoveRecursive(subtree()), DELETE),
             op::TRY_REMOVE => write(WriteOp::TryRemove(delete()), DELETE),
             GET_ACL_AND_TYPE => vec![((code, raw(&Request::GetAcl(GetAclRequest { path })).1), READ | ADMIN)],
+            READ_NODES => {
+                let mut body = Vec::new();
+                ReadNodesRequest { first: path, with_acl: true, ..Default::default() }.write(&mut Writer::for_network(&mut body));
+                vec![((code, body), READ)]
+            }
             LIST_PAGE => {
                 let mut body = Vec::new();
                 ListPageRequest { path, after: Some("".into()), max_czxid: 0 }.write(&mut Writer::for_network(&mut body));
@@ -198,7 +204,7 @@ fn every_operation_needs_its_permission_whether_or_not_the_node_exists() {
     let mut checked = 0;
     for (at, code) in ["/app/node", "/app/missing"].into_iter().flat_map(|at| {
         (-20..2000)
-            .chain([LIST_PAGE, GET_ACL_AND_TYPE])
+            .chain([LIST_PAGE, GET_ACL_AND_TYPE, READ_NODES])
             .map(move |code| (at, code))
     }) {
         for (request, needed) in requests(code, at).unwrap_or_default() {
