@@ -61,7 +61,7 @@ pub async fn run(plan: &BenchConfig) -> anyhow::Result<BenchResult> {
     nodes::create_nodes(plan, &target, &progress).await?;
     let shared = Arc::new(plan.clone());
     let source = |number| ApplicationSession::new(shared.clone(), number);
-    closed_loop::run_with(plan, &target, &progress, source).await
+    closed_loop::run(plan, &target, &progress, source).await
 }
 
 struct ApplicationSession {

@@ -1,7 +1,7 @@
 //! Closed-loop load: each connection keeps a fixed number of requests in flight.
 
 use crate::connection::{CLOSED, Connection, SessionConnector};
-use crate::frames::{RequestGenerator, RequestSource, WorkloadTemplates};
+use crate::frames::RequestSource;
 use crate::outcome::{BenchResult, RequestCategory, ResultCollector, cpu};
 use crate::plan::BenchConfig;
 use crate::progress::Progress;
@@ -13,18 +13,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use zooid_proto::client::xid;
 
-pub(crate) async fn run(
-    plan: &BenchConfig,
-    target: &SessionConnector,
-    progress: &Progress,
-) -> anyhow::Result<BenchResult> {
-    let parts = WorkloadTemplates::new(plan);
-    let source = |number| RequestGenerator::new(&parts, number);
-    run_with(plan, target, progress, source).await
-}
-
-/// Like [`run`], with the requests that `source` provides for each connection number.
-pub(crate) async fn run_with<S: RequestSource>(
+pub(crate) async fn run<S: RequestSource>(
     plan: &BenchConfig,
     target: &SessionConnector,
     progress: &Progress,

@@ -2,7 +2,7 @@
 //!
 //! - [`plan`]: the workload and the tree layout
 //! - `closed`: a fixed number of requests in flight; `open`: requests on a fixed schedule
-//! - [`application`]: a mix of requests that resembles an application
+//! - [`application`]: a mix of requests that resembles an application; `clickhouse`: that of ClickHouse
 //! - `fanout`, `sessions`, `watches`: workloads with many watchers, sessions or watches
 //! - `nodes`: setup and cleanup of the tree
 //! - `frames`, `wire`: pre-encoded requests and header-only reply parsing, which keep the generator cheaper than the
@@ -13,6 +13,7 @@
 #![allow(missing_docs)]
 
 pub mod application;
+mod clickhouse;
 mod closed_loop;
 mod connection;
 pub mod echo;
@@ -29,10 +30,13 @@ mod sessions;
 mod watches;
 
 use anyhow::{Context, bail};
+use clickhouse::ClickHouseSession;
 use connection::{Connection, SessionConnector};
+use frames::{RequestGenerator, RequestSource, WorkloadTemplates};
 pub use outcome::BenchResult;
 pub use plan::{BenchConfig, Operation};
 use progress::Progress;
+use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,10 +122,34 @@ fn generate<'a>(
             Operation::Storm => sessions::storm(plan, target, progress, open).await,
             Operation::Churn => sessions::churn(plan, target, progress).await,
             Operation::Watches => watches::run(plan, target, progress, open).await,
-            _ if plan.rate.is_some() => open_loop::run(plan, target, progress).await,
-            _ => closed_loop::run(plan, target, progress).await,
+            Operation::ClickHouse => {
+                let (shared, seeds) = (Arc::new(plan.clone()), RandomState::new());
+                let source =
+                    |number| ClickHouseSession::new(shared.clone(), seeds.hash_one(number));
+                send(plan, target, progress, source).await
+            }
+            _ => {
+                let parts = WorkloadTemplates::new(plan);
+                send(plan, target, progress, |number| {
+                    RequestGenerator::new(&parts, number)
+                })
+                .await
+            }
         }
     })
+}
+
+/// Sends the requests that `source` provides for each connection number, at the plan's rate if it has one.
+async fn send<S: RequestSource>(
+    plan: &BenchConfig,
+    target: &SessionConnector,
+    progress: &Progress,
+    source: impl Fn(usize) -> S,
+) -> anyhow::Result<BenchResult> {
+    match plan.rate {
+        Some(_) => open_loop::run(plan, target, progress, source).await,
+        None => closed_loop::run(plan, target, progress, source).await,
+    }
 }
 
 /// Applies the timeout `limit` to an operation, and names the operation in the error.

@@ -3,7 +3,7 @@
 
 use crate::closed_loop::cpu_between;
 use crate::connection::{CLOSED, Connection, ReplyBuffer, SessionConnector};
-use crate::frames::{RequestGenerator, RequestSource, WorkloadTemplates};
+use crate::frames::RequestSource;
 use crate::outcome::{BenchResult, RequestCategory, ResultCollector, histogram};
 use crate::plan::BenchConfig;
 use crate::progress::Progress;
@@ -32,12 +32,12 @@ struct PacedConnection {
     sent: Mutex<VecDeque<(Instant, RequestCategory)>>,
 }
 
-pub(crate) async fn run(
+pub(crate) async fn run<S: RequestSource>(
     plan: &BenchConfig,
     target: &SessionConnector,
     progress: &Progress,
+    source: impl Fn(usize) -> S,
 ) -> anyhow::Result<BenchResult> {
-    let parts = WorkloadTemplates::new(plan);
     let (mut lanes, mut tasks) = (Vec::new(), JoinSet::new());
     let mut connections = Vec::new();
     for _ in 0..plan.connections {
@@ -67,9 +67,7 @@ pub(crate) async fn run(
         });
     }
     let pacer = RequestPacer {
-        frames: (0..lanes.len())
-            .map(|at| RequestGenerator::new(&parts, at))
-            .collect(),
+        frames: (0..lanes.len()).map(source).collect(),
         output: vec![Vec::new(); lanes.len()],
         connections: lanes,
         rate: plan.rate.expect("only a plan with a rate is paced"),
@@ -138,16 +136,16 @@ async fn read(
     }
 }
 
-struct RequestPacer {
+struct RequestPacer<S> {
     connections: Vec<Arc<PacedConnection>>,
-    frames: Vec<RequestGenerator>,
+    frames: Vec<S>,
     /// Requests for each connection.
     output: Vec<Vec<u8>>,
     rate: f64,
     late_us: Histogram<u64>,
 }
 
-impl RequestPacer {
+impl<S: RequestSource> RequestPacer<S> {
     fn run(
         mut self,
         begin: Instant,

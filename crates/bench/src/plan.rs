@@ -4,6 +4,9 @@ use anyhow::bail;
 use std::time::Duration;
 use zooid_client::Security;
 
+/// The length of a node's name in ClickHouse's directories.
+pub(crate) const CLICKHOUSE_NAME_BYTES: usize = 41;
+
 /// The kind of workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
@@ -23,6 +26,8 @@ pub enum Operation {
         /// The percentage of requests that are setData.
         writes_percent: u32,
     },
+    /// The reads, listings and multis of ClickHouse's replicated tables.
+    ClickHouse,
     /// One setData, and an event to every watcher of the node.
     Fanout,
     /// Opens sessions as fast as possible and keeps them open.
@@ -41,7 +46,7 @@ impl Operation {
         use Operation::*;
         matches!(
             self,
-            Get | Exists | Children | Set | Create | Multi | Mixed { .. }
+            Get | Exists | Children | Set | Create | Multi | Mixed { .. } | ClickHouse
         )
     }
 }
@@ -98,17 +103,21 @@ pub struct BenchConfig {
 impl BenchConfig {
     /// Returns the default plan for a server.
     pub fn new(server: &str, operation: Operation) -> BenchConfig {
+        let (connections, outstanding, size, keys, per_parent) = match operation {
+            Operation::ClickHouse => (226, 2, 97, 96_000, 1000),
+            _ => (32, 16, 100, 1000, 0),
+        };
         BenchConfig {
             server: server.to_owned(),
             security: Security::default(),
             operation,
-            connections: 32,
-            outstanding: 16,
+            connections,
+            outstanding,
             rate: None,
-            size: 100,
-            keys: 1000,
+            size,
+            keys,
             depth: 0,
-            per_parent: 0,
+            per_parent,
             path_length: 0,
             multi: 8,
             sessions: 1000,
@@ -201,7 +210,10 @@ impl BenchConfig {
     /// The path of a node.
     pub(crate) fn path(&self, key: usize) -> String {
         let parent = self.parent(key);
-        let digits = self.path_length.saturating_sub(parent.len() + 2);
+        let digits = match (self.operation, self.path_length) {
+            (Operation::ClickHouse, 0) => CLICKHOUSE_NAME_BYTES - 1,
+            (_, length) => length.saturating_sub(parent.len() + 2),
+        };
         format!("{parent}/k{key:0digits$}")
     }
 }

@@ -61,6 +61,7 @@ const DURABLE: &[Product] = &[Zooid, Baseline, Java, Etcd, Minimal("")];
 const PLAINTEXT: &[Group] = &[
     Group { table: "reads", delay: Delay::NONE, sizes: &[1, 3], products: &[Zooid, Baseline, Java, Etcd, Echo], workloads: &[
         Workload("get", "get 32 x 16", Requests("0 32 16"), &[THROUGHPUT]),
+        Workload("100kb", "100 KB get 8 x 2", Requests("0 8 2 size=100000 keys=100"), &[THROUGHPUT]),
         Workload("sync", "get 10 x 1", Requests("0 10 1"), &[THROUGHPUT, P999]),
         Workload("sync", "get 100 x 1", Requests("0 100 1"), &[THROUGHPUT, P999]),
     ] },
@@ -70,17 +71,20 @@ const PLAINTEXT: &[Group] = &[
     ] },
     Group { table: "applications", delay: Delay::NONE, sizes: &[1, 3], products: ZOOKEEPERS, workloads: &[
         Workload("application", "application mix", Requests("application 1000 4 warm-up=1"), &[THROUGHPUT]),
+        Workload("clickhouse", "ClickHouse mix", Requests("clickhouse 226 2"), &[THROUGHPUT]),
         Workload("java-client", "Java client, set 32 x 1", JavaClient, &[THROUGHPUT]),
     ] },
     Group { table: "rates", delay: Delay::NONE, sizes: &[1, 3], products: ZOOKEEPERS, workloads: &[
         Workload("rate", "1,000 sets/s", Requests("set 32 1 rate=1000"), &[P50, P99]),
         Workload("rate", "5,000 sets/s", Requests("set 32 1 rate=5000"), &[P50, P99]),
+        Workload("clickhouse", "ClickHouse mix, 2,000/s", Requests("clickhouse 226 2 rate=2000"), &[P50, P99]),
         Workload("rate", "10,000 gets/s", Requests("0 32 1 rate=10000"), &[P50, P999]),
     ] },
     Group { table: "writes", delay: Delay::NONE, sizes: &[1, 3], products: DURABLE, workloads: &[
         Workload("sync", "set 1 x 1", Requests("set 1 1"), &[P50]),
         Workload("sync", "set 32 x 1", Requests("set 32 1"), &[THROUGHPUT]),
         Workload("set", "set 32 x 16", Requests("set 32 16"), &[THROUGHPUT]),
+        Workload("100kb", "100 KB set 8 x 2", Requests("set 8 2 size=100000 keys=100"), &[THROUGHPUT]),
         Workload("create", "create 32 x 16", Requests("create 32 16"), &[THROUGHPUT]),
     ] },
     Group { table: "counts", delay: Delay::NONE, sizes: &[1, 3], products: DURABLE, workloads: &[

@@ -9,8 +9,8 @@ use exchanges::Exchange;
 use std::time::Duration;
 use zooid_bench::{BenchConfig, Operation, application, report};
 
-const USAGE: &str = "usage: compare zookeeper|etcd HOST:PORT[,...] set|create|application|sync|resume|hand-over|WRITE_PERCENT CONNECTIONS OUTSTANDING SECONDS \
-    [warm-up=SECONDS] [rate=PER_SECOND] [keys=COUNT] [keep]";
+const USAGE: &str = "usage: compare zookeeper|etcd HOST:PORT[,...] set|create|application|clickhouse|sync|resume|hand-over|WRITE_PERCENT CONNECTIONS OUTSTANDING SECONDS \
+    [warm-up=SECONDS] [rate=PER_SECOND] [keys=COUNT] [size=BYTES] [keep]";
 
 fn main() -> anyhow::Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -31,6 +31,7 @@ fn main() -> anyhow::Result<()> {
         _ if exchange.is_some() => Operation::Set,
         "set" | "application" => Operation::Set,
         "create" => Operation::Create,
+        "clickhouse" => Operation::ClickHouse,
         percent => Operation::Mixed {
             writes_percent: percent.parse()?,
         },
@@ -49,6 +50,7 @@ fn main() -> anyhow::Result<()> {
             Some(("warm-up", value)) => plan.warm_up = Duration::try_from_secs_f64(value.parse()?)?,
             Some(("rate", value)) => plan.rate = Some(value.parse()?),
             Some(("keys", value)) => plan.keys = value.parse()?,
+            Some(("size", value)) => plan.size = value.parse()?,
             None if option == "keep" => plan.keep = true,
             _ => bail!(USAGE),
         }
@@ -72,7 +74,9 @@ fn main() -> anyhow::Result<()> {
             Some(exchange) => runtime.block_on(exchanges::run(exchange, &plan)),
             None => runtime.block_on(zooid_bench::run(&plan, |_| Ok(()), async {})),
         },
-        ("etcd", _) if workload == "application" || exchange.is_some() => {
+        ("etcd", _)
+            if workload == "application" || workload == "clickhouse" || exchange.is_some() =>
+        {
             bail!("{workload} needs ZooKeeper's data model")
         }
         ("etcd", _) => runtime.block_on(etcd::run(plan)),

@@ -24,28 +24,29 @@ pub(crate) struct BenchArgs {
     /// The requests to send.
     #[arg(value_enum, default_value = "get")]
     operation: OperationArg,
-    /// Number of connections, each with its own session. For fanout, the watchers; for storm, the concurrent handshakes.
-    #[arg(short, long, default_value_t = 32)]
-    connections: usize,
-    /// Requests in flight on each connection.
-    #[arg(short, long, default_value_t = 16)]
-    outstanding: usize,
+    /// Number of connections, each with its own session. For fanout, the watchers; for storm, the concurrent handshakes
+    /// [default: 32, or 226 for clickhouse].
+    #[arg(short, long)]
+    connections: Option<usize>,
+    /// Requests in flight on each connection [default: 16, or 2 for clickhouse].
+    #[arg(short, long)]
+    outstanding: Option<usize>,
     /// Total requests per second, on a fixed schedule. Latency is measured from the scheduled send time, which avoids
     /// coordinated omission.
     #[arg(short, long, value_name = "PER_SECOND", conflicts_with = "outstanding")]
     rate: Option<f64>,
-    /// Data size of each node, such as 100 or 4KiB.
-    #[arg(long, value_parser = units::parse_size, default_value_t = 100)]
-    size: u64,
-    /// Number of nodes that requests use.
-    #[arg(long, default_value_t = 1000)]
-    keys: usize,
+    /// Data size of each node, such as 100 or 4KiB [default: 100, or 97 for clickhouse].
+    #[arg(long, value_parser = units::parse_size)]
+    size: Option<u64>,
+    /// Number of nodes that requests use [default: 1000, or 96000 for clickhouse].
+    #[arg(long)]
+    keys: Option<usize>,
     /// Number of intermediate levels between --root and the nodes.
     #[arg(long, default_value_t = 0)]
     depth: usize,
-    /// Nodes per parent; 0 puts all under one parent.
-    #[arg(long, value_name = "NODES", default_value_t = 0)]
-    per_parent: usize,
+    /// Nodes per parent; 0 puts all under one parent [default: 0, or 1000 for clickhouse].
+    #[arg(long, value_name = "NODES")]
+    per_parent: Option<usize>,
     /// Length of each path in characters; 0 for the shortest.
     #[arg(long, value_name = "CHARACTERS", default_value_t = 0)]
     path_length: usize,
@@ -117,6 +118,8 @@ enum OperationArg {
     Multi,
     /// A mix of getData and setData.
     Mixed,
+    /// The mix of ClickHouse's replicated tables: getData, getChildren and multis, in directories of 1,000 nodes.
+    Clickhouse,
     /// Time from one write until the last watcher is notified.
     Fanout,
     /// New sessions, as fast as the server creates them.
@@ -153,6 +156,7 @@ impl BenchArgs {
             OperationArg::Mixed => Operation::Mixed {
                 writes_percent: self.writes,
             },
+            OperationArg::Clickhouse => Operation::ClickHouse,
             OperationArg::Fanout => Operation::Fanout,
             OperationArg::Storm => Operation::Storm,
             OperationArg::Churn => Operation::Churn,
@@ -162,13 +166,16 @@ impl BenchArgs {
         let defaults = BenchConfig::new(server, operation);
         let root = self.root.as_ref().unwrap_or(&defaults.root);
         Ok(BenchConfig {
-            connections: self.connections,
-            outstanding: self.outstanding,
+            connections: self.connections.unwrap_or(defaults.connections),
+            outstanding: self.outstanding.unwrap_or(defaults.outstanding),
             rate: self.rate,
-            size: self.size.try_into().context("--size is too large")?,
-            keys: self.keys,
+            size: self
+                .size
+                .map_or(Ok(defaults.size), usize::try_from)
+                .context("--size is too large")?,
+            keys: self.keys.unwrap_or(defaults.keys),
             depth: self.depth,
-            per_parent: self.per_parent,
+            per_parent: self.per_parent.unwrap_or(defaults.per_parent),
             path_length: self.path_length,
             multi: self.multi,
             sessions: self.sessions,
