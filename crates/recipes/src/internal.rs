@@ -35,3 +35,13 @@ pub fn ready_change(changes: &mut Changes) -> Option<Change> {
 pub fn is_reading(cache: &TreeCache, path: &str) -> bool {
     cache.is_reading(path)
 }
+
+/// Enqueues `items` in one transaction, which must fit the server's `jute.maxbuffer`.
+pub async fn put_all(
+    queue: &crate::Queue,
+    items: &[&[u8]],
+    priority: Option<i32>,
+    due: Option<std::time::SystemTime>,
+) -> Result<(), crate::Error> {
+    queue.put_all(items, priority, due).await
+}

@@ -1,9 +1,11 @@
 //! Distributed queues that neither lose nor duplicate items.
 
+mod backlog;
 mod frame;
 mod names;
 mod take;
 
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use zooid_client::{Client, CreateMode, Op, OpResult};
@@ -12,6 +14,7 @@ use crate::ephemeral::{create_parents, join, number, with_retries};
 use crate::error::Error;
 use crate::exactly_once::IdempotencyMarkers;
 use crate::options::{NamingConvention, RecipeOptions};
+use backlog::Backlog;
 use names::ItemAttributes;
 pub use take::Item;
 
@@ -63,6 +66,8 @@ pub struct Queue {
     lock_path: Option<String>,
     limit: Option<usize>,
     once: IdempotencyMarkers,
+    /// The last listing of a long queue. A consumer takes it out while it looks for an item.
+    backlog: Arc<Mutex<Option<Backlog>>>,
 }
 
 impl Queue {
@@ -90,13 +95,14 @@ impl Queue {
             kind,
             lock_path: None,
             limit: None,
+            backlog: Arc::default(),
         }
     }
 
     /// Sets the kind of the queue.
     #[must_use]
     pub fn kind(mut self, kind: QueueKind) -> Queue {
-        self.kind = Some(kind);
+        (self.kind, self.backlog) = (Some(kind), Arc::default());
         self
     }
 
@@ -111,8 +117,7 @@ impl Queue {
     /// Rejects new items while `items` are waiting. Concurrent producers may exceed the limit
     /// slightly.
     ///
-    /// Consumers list all names on each take, and Java clients cannot read a list of more than
-    /// about 50,000.
+    /// Java consumers list all names, and cannot read a list of more than about 50,000.
     #[must_use]
     pub fn limit(mut self, items: usize) -> Queue {
         self.limit = Some(items);
@@ -125,7 +130,8 @@ impl Queue {
     ///
     /// [`Error::may_have_executed`] is true only if the session ended before the servers replied.
     pub async fn put(&self, data: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.put_at(ItemAttributes::default(), data.as_ref()).await
+        self.put_at(ItemAttributes::default(), &[data.as_ref()])
+            .await
     }
 
     /// Enqueues an item with a priority. Lower numbers are delivered first.
@@ -134,7 +140,7 @@ impl Queue {
             priority: Some(priority),
             ..ItemAttributes::default()
         };
-        self.put_at(place, data.as_ref()).await
+        self.put_at(place, &[data.as_ref()]).await
     }
 
     /// Enqueues an item that is not delivered before `due`, by the consumer's clock.
@@ -143,7 +149,7 @@ impl Queue {
             due_ms: Some(unix_ms(due)),
             ..ItemAttributes::default()
         };
-        self.put_at(place, data.as_ref()).await
+        self.put_at(place, &[data.as_ref()]).await
     }
 
     /// Enqueues an item with an ID that can be passed to [`Queue::remove`].
@@ -152,10 +158,25 @@ impl Queue {
             id: Some(id),
             ..ItemAttributes::default()
         };
-        self.put_at(place, data.as_ref()).await
+        self.put_at(place, &[data.as_ref()]).await
     }
 
-    async fn put_at(&self, place: ItemAttributes<'_>, data: &[u8]) -> Result<(), Error> {
+    /// Enqueues items in one transaction.
+    pub(crate) async fn put_all(
+        &self,
+        items: &[&[u8]],
+        priority: Option<i32>,
+        due: Option<SystemTime>,
+    ) -> Result<(), Error> {
+        let place = ItemAttributes {
+            id: None,
+            priority,
+            due_ms: due.map(unix_ms),
+        };
+        self.put_at(place, items).await
+    }
+
+    async fn put_at(&self, place: ItemAttributes<'_>, values: &[&[u8]]) -> Result<(), Error> {
         let kind = self.known_kind()?;
         let name = kind.prefix(place).map_err(|problem| self.misuse(problem))?;
         let client = self.client.renew_session().await?;
@@ -164,30 +185,26 @@ impl Queue {
         if let Some(limit) = self.limit {
             let stat = with_retries(|| client.exists(&items)).await?;
             let waiting = stat.map_or(0, |stat| usize::try_from(stat.num_children).unwrap_or(0));
-            if waiting >= limit {
+            if waiting + values.len() > limit {
                 return Err(Error::Full { path: items, limit });
             }
         }
         let path = join(&items, &name);
-        let data = match kind {
+        let acl = &self.setup.acl;
+        let values = Vec::from_iter(values.iter().map(|data| match kind {
             QueueKind::Simple | QueueKind::Entries | QueueKind::Locking => data.to_vec(),
             _ => frame::pack(data),
-        };
-        let acl = &self.setup.acl;
-        let create = Op::create(
-            &path,
-            data.as_slice(),
-            acl,
-            CreateMode::PersistentSequential,
+        }));
+        let mode = CreateMode::PersistentSequential;
+        let creates = Vec::from_iter(
+            values
+                .iter()
+                .map(|data| Op::create(&path, data.as_slice(), acl, mode)),
         );
         loop {
             // A sequential create is not idempotent: a plain retry after a lost reply would enqueue
             // the item twice.
-            match self
-                .once
-                .multi(&client, std::slice::from_ref(&create))
-                .await
-            {
+            match self.once.multi(&client, &creates).await {
                 Err(error) if is_no_node(&error) => {
                     create_parents(&client, &items, CreateMode::Persistent, acl).await?;
                 }
@@ -196,7 +213,7 @@ impl Queue {
                 }
                 Err(error) => return Err(error),
                 Ok(results) => {
-                    if let Some([OpResult::Created { path, .. }]) = results.as_deref()
+                    if let Some([.., OpResult::Created { path, .. }]) = results.as_deref()
                         && number(path).is_none()
                     {
                         tracing::warn!(

@@ -63,15 +63,19 @@ impl QueueKind {
         })
     }
 
-    /// Returns an item's sort key, which is its due time and position, or `None` if `name` is not
-    /// an item.
-    pub(super) fn order(self, name: &str) -> Option<(u64, String)> {
-        let start = match self {
+    /// Returns the text with which every item's name begins.
+    pub(super) fn name_start(self) -> &'static str {
+        match self {
             QueueKind::Simple => "qn-",
             QueueKind::Entries | QueueKind::Locking => "entry-",
             _ => "queue-",
-        };
-        let rest = name.strip_prefix(start)?;
+        }
+    }
+
+    /// Returns an item's sort key, which is its due time and position, or `None` if `name` is not
+    /// an item.
+    pub(super) fn order(self, name: &str) -> Option<(u64, String)> {
+        let rest = name.strip_prefix(self.name_start())?;
         let (between, number) = match self {
             QueueKind::Ids | QueueKind::Delay => match rest
                 .strip_prefix('|')

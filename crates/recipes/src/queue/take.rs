@@ -6,6 +6,7 @@
 //! marks it, so that other consumers cannot take it and it survives a crash.
 
 use std::collections::BTreeSet;
+use std::sync::PoisonError;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{join as both, join3, select_all};
@@ -13,6 +14,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 use zooid_client::{Acl, Client, CreateMode, Error as ClientError, ErrorCode, Op, Watch};
 
+use super::backlog::Backlog;
 use super::{Queue, QueueKind, frame, names, unix_ms};
 use crate::ephemeral::{await_lost_write, create_parents, hex, join, number, with_retries};
 use crate::error::{Error, LockLossReason};
@@ -151,47 +153,92 @@ impl Queue {
         let kind = self.known_kind()?;
         let places = self.queue_paths(kind);
         let is_watched = watches.is_some();
-        let items = async {
+        let aside = async {
             match places.moves() {
-                true => list(client, &places.items, is_watched).await,
+                true => list(client, &places.claimed, is_watched).await,
                 false => Ok((Vec::new(), None)),
             }
         };
+        let items = async {
+            if !is_watched {
+                return Ok((
+                    self.current_backlog(client, kind, &places.items).await?,
+                    None,
+                ));
+            }
+            let (names, watch) = list(client, &places.items, true).await?;
+            Ok::<_, Error>((Backlog::of(kind, names), watch))
+        };
         // The requests are pipelined in this order and take one round trip.
-        let (held, marked, items) = join3(
-            list(client, &places.claimed, is_watched),
-            list(client, &places.markers, is_watched),
-            items,
-        )
-        .await;
-        let ((held, one), (marked, two), (items, three)) = (held?, marked?, items?);
+        let (aside, marked, items) =
+            join3(aside, list(client, &places.markers, is_watched), items).await;
+        let ((aside, one), (marked, two), (items, three)) = (aside?, marked?, items?);
         if let Some(watches) = watches {
             watches.extend([one, two, three].into_iter().flatten());
         }
         let marked: BTreeSet<String> = marked.into_iter().collect();
-        let free = held.into_iter().filter(|name| !marked.contains(name));
         let mut due = None;
         let now_ms = unix_ms(SystemTime::now());
         // Items that were moved aside and have no mark were abandoned by a consumer. They are
         // redelivered before new ones.
-        let groups = [kind.sorted(free), kind.sorted(items)];
-        for (group, mut names) in groups.into_iter().enumerate() {
-            while let Some((due_ms, name)) = names.pop() {
+        for (from, mut backlog) in [
+            (&places.claimed, Backlog::of(kind, aside)),
+            (&places.items, items),
+        ] {
+            let mut position = 0;
+            while let Some((due_ms, name)) = backlog.get(kind, position).await? {
+                // Match by prefix, because an item left by a dead consumer has a suffix.
+                if marked.contains(&name) || except.iter().any(|passed| name.starts_with(passed)) {
+                    position += 1;
+                    continue;
+                }
                 if due_ms > now_ms {
                     due = Some(Duration::from_millis(due_ms - now_ms));
                     break;
                 }
-                // Match by prefix, because an item left by a dead consumer has a suffix.
-                if except.iter().any(|passed| name.starts_with(passed)) {
+                let path = join(from, &name);
+                let (data, stat) = match with_retries(|| client.get(&path)).await {
+                    Err(error) if error.is_no_node() => {
+                        backlog.remove(position);
+                        continue;
+                    }
+                    node => node?,
+                };
+                let node = (name, data.unwrap_or_default(), stat.czxid);
+                let Some(item) = self.try_item(client, kind, &places, from, node).await? else {
+                    position += 1;
                     continue;
+                };
+                if places.moves() {
+                    backlog.remove(position);
                 }
-                let from = [&places.claimed, &places.items][group];
-                if let Some(item) = self.try_item(client, kind, &places, from, name).await? {
-                    return Ok((Some(item), None));
+                if backlog.is_long() {
+                    *self.backlog.lock().unwrap_or_else(PoisonError::into_inner) = Some(backlog);
                 }
+                return Ok((Some(item), None));
             }
         }
         Ok((None, due))
+    }
+
+    async fn current_backlog(
+        &self,
+        client: &Client,
+        kind: QueueKind,
+        path: &str,
+    ) -> Result<Backlog, Error> {
+        let kept = self
+            .backlog
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        if let Some(backlog) = kept
+            && let Some(stat) = with_retries(|| client.exists(path)).await?
+            && backlog.is_current(client, &stat)
+        {
+            return Ok(backlog);
+        }
+        Backlog::list(client, kind, path).await
     }
 
     /// Claims this item unless another consumer claims it first.
@@ -201,14 +248,9 @@ impl Queue {
         kind: QueueKind,
         places: &QueuePaths,
         from: &str,
-        name: String,
+        (name, raw, czxid): (String, Vec<u8>, i64),
     ) -> Result<Option<Item>, Error> {
         let path = join(from, &name);
-        let (raw, czxid) = match with_retries(|| client.get(&path)).await {
-            Ok((data, stat)) => (data.unwrap_or_default(), stat.czxid),
-            Err(error) if error.is_no_node() => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
         let parts = match kind {
             QueueKind::Simple | QueueKind::Entries | QueueKind::Locking => vec![raw.clone()],
             _ => match frame::unpack(&raw) {

@@ -26,6 +26,9 @@ const RETRY_AFTER_ITEMS: usize = 100;
 const MAX_SKIPPED_ITEMS: usize = 1000;
 /// The servers' default limit on the size of a node.
 const MAX_ITEM_BYTES: u64 = 1 << 20;
+/// The limits of one transaction. Few enough lines wait in memory, even if they are long.
+const MAX_BATCH_ITEMS: usize = 128;
+const MAX_BATCH_BYTES: usize = 64 << 10;
 
 /// Distribute jobs through a queue.
 #[derive(Args)]
@@ -166,19 +169,31 @@ fn put(args: &PutArgs) -> anyhow::Result<Termination> {
         CommandLifetime::OneShot,
         async |client, signals| {
             let queue = args.queue.queue(client, &args.path);
-            for item in words {
-                signals.interruptible(put_one(args, &queue, item)).await??;
-            }
+            put_all(args, &queue, &words, signals).await?;
             if !args.lines {
                 return Ok(Termination::Exited(0));
             }
-            let mut lines = read_lines();
-            while let Some(line) = signals.interruptible(lines.recv()).await? {
-                let line = line.context("cannot read standard input")?;
-                let line = line.strip_suffix(b"\r").unwrap_or(&line);
-                if !line.is_empty() {
-                    signals.interruptible(put_one(args, &queue, line)).await??;
-                }
+            let (mut input, mut lines) = (read_lines(), Vec::new());
+            while signals
+                .interruptible(input.recv_many(&mut lines, MAX_BATCH_ITEMS))
+                .await?
+                > 0
+            {
+                let items = lines
+                    .iter()
+                    .flatten()
+                    .map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+                put_all(
+                    args,
+                    &queue,
+                    &Vec::from_iter(items.filter(|item| !item.is_empty())),
+                    signals,
+                )
+                .await?;
+                lines
+                    .drain(..)
+                    .try_for_each(|line| line.map(drop))
+                    .context("cannot read standard input")?;
             }
             Ok(Termination::Exited(0))
         },
@@ -187,14 +202,15 @@ fn put(args: &PutArgs) -> anyhow::Result<Termination> {
 
 /// Reads on a separate thread, so that signals are handled while the input is idle.
 fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
-    let (sender, lines) = mpsc::channel(1);
+    let (sender, lines) = mpsc::channel(MAX_BATCH_ITEMS);
     thread::spawn(move || {
         let input = match zooid_options::text::stdin() {
             Ok(input) => input,
             Err(error) => return drop(sender.blocking_send(Err(error))),
         };
         for line in input.split(b'\n') {
-            if sender.blocking_send(line).is_err() {
+            let has_failed = line.is_err();
+            if sender.blocking_send(line).is_err() || has_failed {
                 break;
             }
         }
@@ -216,12 +232,32 @@ fn read_all() -> anyhow::Result<Vec<u8>> {
     Ok(input)
 }
 
-async fn put_one(args: &PutArgs, queue: &Queue, item: &[u8]) -> Result<(), Error> {
-    match (args.priority, args.delay) {
-        (Some(priority), _) => queue.put_first(priority, item).await,
-        (_, Some(delay)) => queue.put_later(SystemTime::now() + delay, item).await,
-        _ => queue.put(item).await,
+/// Enqueues items in order, in as few transactions as their size allows.
+async fn put_all(
+    args: &PutArgs,
+    queue: &Queue,
+    mut items: &[&[u8]],
+    signals: &mut Signals,
+) -> anyhow::Result<()> {
+    while !items.is_empty() {
+        let mut bytes = 0;
+        let fitting = items.iter().take(MAX_BATCH_ITEMS).take_while(|item| {
+            bytes += args.path.len() + item.len();
+            bytes <= MAX_BATCH_BYTES
+        });
+        let (batch, rest) = items.split_at(fitting.count().max(1));
+        let due = args.delay.map(|delay| SystemTime::now() + delay);
+        signals
+            .interruptible(zooid_recipes::internal::put_all(
+                queue,
+                batch,
+                args.priority,
+                due,
+            ))
+            .await??;
+        items = rest;
     }
+    Ok(())
 }
 
 fn take(args: &TakeArgs) -> anyhow::Result<Termination> {
