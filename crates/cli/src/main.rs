@@ -19,8 +19,9 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Args as _, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+use client::recipes::RecipeCommand;
 use server::container::probe::{self, Question};
 use server_args::{CheckConfigArgs, VerifyArgs};
 use shared::server_config::ServeArgs;
@@ -99,7 +100,7 @@ enum Command {
     #[command(flatten)]
     History(storage::history::HistoryCommand),
     #[command(flatten)]
-    Recipe(client::recipes::RecipeCommand),
+    Recipe(RecipeCommand),
     #[command(flatten)]
     Tool(storage::tools::Tool),
 }
@@ -108,21 +109,33 @@ fn command() -> clap::Command {
     help::decorate(Cli::command())
 }
 
-/// Spares a server the time and memory of defining every other command. Help and errors need those.
-fn parse_serve(words: &[OsString]) -> Option<ServeArgs> {
-    words.get(1).filter(|name| *name == "serve")?;
-    let matches =
-        ServeArgs::augment_args(clap::Command::new("serve")).try_get_matches_from(&words[1..]);
-    ServeArgs::from_arg_matches(&matches.ok()?).ok()
+/// Spares the commands that start often the time and memory of defining every other one. Help and errors need those.
+fn parse_alone(words: &[OsString]) -> Option<Command> {
+    fn parse<A: clap::Args>(words: &[OsString]) -> Option<A> {
+        let matches =
+            A::augment_args(clap::Command::new("zooid")).try_get_matches_from(&words[1..]);
+        A::from_arg_matches(&matches.ok()?).ok()
+    }
+    Some(match words.get(1)?.to_str()? {
+        "serve" => Command::Serve(parse(words)?),
+        "cli" => Command::Cli(parse(words)?),
+        "live" => Command::Live(parse(words)?),
+        "ready" => Command::Ready(parse(words)?),
+        "lock" => Command::Recipe(RecipeCommand::Lock(parse(words)?)),
+        "queue" => Command::Recipe(RecipeCommand::Queue(parse(words)?)),
+        "guard" => Command::Recipe(RecipeCommand::Guard(parse(words)?)),
+        _ => return None,
+    })
 }
 
-fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
-    if let Some(serve) = parse_serve(words) {
-        return Ok(Cli {
-            command: None,
-            serve,
-        });
+fn parse(words: &[OsString]) -> Result<Command, clap::Error> {
+    match parse_alone(words) {
+        Some(command) => Ok(command),
+        None => parse_any(words).map(|cli| cli.command.unwrap_or(Command::Serve(cli.serve))),
     }
+}
+
+fn parse_any(words: &[OsString]) -> Result<Cli, clap::Error> {
     if let Some(name) = words
         .get(1)
         .filter(|name| client::shell::is_server_command(name))
@@ -147,7 +160,7 @@ fn main() -> ExitCode {
     zooid_runtime::load_trees_in_parallel();
     let words = argv::normalize(std::env::args_os().collect());
     match parse(&words) {
-        Ok(cli) => exit_code(run(cli.command.unwrap_or(Command::Serve(cli.serve)))),
+        Ok(command) => exit_code(run(command)),
         Err(error) => {
             let _ = error.print();
             ExitCode::from(match words.get(1) {
