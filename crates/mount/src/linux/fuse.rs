@@ -236,14 +236,19 @@ impl fuser::Filesystem for FuseHandler {
         _kill_suid_gid: bool,
         reply: ReplyOpen,
     ) {
-        let process = match flags.0 & libc::O_ACCMODE {
-            libc::O_RDONLY => Ok(Process::of(request.pid())),
-            _ => Process::writer(request.pid()).map(Some),
+        let is_reader = flags.0 & libc::O_ACCMODE == libc::O_RDONLY;
+        let process = match is_reader {
+            // Only a later write needs to know who has read a file.
+            true => Ok(self.writable.then(|| Process::of(request.pid())).flatten()),
+            false => Process::writer(request.pid()).map(Some),
         };
         let opened = process
             .and_then(|process| self.killable(request, |fs| fs.open(inode, flags.0, process)));
-        self.refresh(inode);
+        if !(is_reader && self.filesystem.lock().has_described_open_version(inode)) {
+            self.refresh(inode);
+        }
         match opened {
+            Ok(handle) if is_reader => reply.opened(handle, OPEN_FLAGS | FopenFlags::FOPEN_NOFLUSH),
             Ok(handle) => reply.opened(handle, OPEN_FLAGS),
             Err(error) => reply.error(error),
         }

@@ -1,5 +1,6 @@
 //! The inodes that the kernel knows, and the files that exist only in this mount.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -64,6 +65,8 @@ pub(crate) struct Inode {
     pub(crate) content: Content,
     /// Set when the file is deleted through the mount. Later writes are not saved.
     pub(crate) is_unlinked: bool,
+    /// The `mzxid` of the version whose attributes the kernel got last.
+    pub(crate) described: Cell<Option<i64>>,
     /// The kernel's reference count.
     lookups: u64,
 }
@@ -95,6 +98,7 @@ impl InodeTable {
             file: file.to_owned(),
             content,
             is_unlinked: false,
+            described: Cell::new(None),
             lookups: 1,
         };
         self.inodes.insert(number, inode);

@@ -114,6 +114,13 @@ impl FileSystem {
         self.describe(number, stat, handle)
     }
 
+    /// Whether the kernel has the attributes of the version that a file's readers have open.
+    pub(crate) fn has_described_open_version(&self, number: INodeNo) -> bool {
+        self.inodes.get(number).is_ok_and(|inode| {
+            matches!(&inode.content, Content::Stored { pinned: Some(open) } if inode.described.get() == Some(open.stat.mzxid))
+        })
+    }
+
     /// Builds the attributes of an inode. `stat` is `None` if the node is unreadable or absent.
     pub(super) fn describe(
         &self,
@@ -121,7 +128,10 @@ impl FileSystem {
         stat: Option<Stat>,
         handle: Option<FileHandle>,
     ) -> Result<Attributes, Errno> {
-        let content = &self.inodes.get(number)?.content;
+        let Inode {
+            content, described, ..
+        } = self.inodes.get(number)?;
+        described.set(stat.map(|stat| stat.mzxid));
         let millis = stat.map_or(0, |stat| u64::try_from(stat.mtime).unwrap_or(0));
         let mut modified = UNIX_EPOCH + Duration::from_millis(millis);
         let mut size = stat.map_or(0, |stat| stat.data_length.max(0) as usize);
