@@ -266,7 +266,7 @@ fn command_list(root: &Command) -> String {
 mod tests {
     use std::ffi::OsString;
 
-    use regex_lite::Regex;
+    use regex::Regex;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use regex_lite::RegexBuilder;
+use regex::RegexBuilder;
 use zooid_backup::PointInTime;
 use zooid_model::id::parse_hex;
 use zooid_model::units::parse_size;
