@@ -16,7 +16,8 @@ use zooid_proto::text::{decode, is_utf16};
 use super::archive::{self, Extent};
 use super::directory;
 use super::entry::{Entry, Markers};
-use super::json::{JsonReader, MAX_VALUE_BYTES};
+use super::json::JsonReader;
+use super::json_values::MAX_VALUE_BYTES;
 use crate::path::{absolute, ancestors};
 use crate::tracker::OperationError;
 

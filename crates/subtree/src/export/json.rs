@@ -2,9 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::io::{self, BufReader, Read};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::io::Read;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -17,12 +15,10 @@ use zooid_model::api::Encoding;
 use zooid_proto::path::validate;
 
 use super::entry::{Entry, FORMAT, Markers};
+use super::json_values::JsonValues;
 use crate::acl;
 use crate::display::json_line;
 use crate::path::{absolute, relative};
-
-/// The maximum size of one top-level JSON value.
-pub(super) const MAX_VALUE_BYTES: u64 = 256 << 20;
 
 /// One node. The fields are in alphabetical order, which is their order in a file.
 #[derive(Default, Serialize, Deserialize)]
@@ -176,32 +172,9 @@ impl<'de> Visitor<'de> for RecordsVisitor {
     }
 }
 
-/// Fails once a shared byte budget is used up.
-struct LimitedReader<R> {
-    inner: R,
-    remaining: Arc<AtomicU64>,
-}
-
-impl<R: Read> Read for LimitedReader<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.inner.read(buffer)?;
-        let remaining = self.remaining.load(Ordering::Relaxed);
-        let remaining = remaining.checked_sub(count as u64).ok_or_else(|| {
-            io::Error::other(format!(
-                "a value exceeds {MAX_VALUE_BYTES} bytes: write one object per line"
-            ))
-        })?;
-        self.remaining.store(remaining, Ordering::Relaxed);
-        Ok(count)
-    }
-}
-
-type Input<R> = serde_json::de::IoRead<BufReader<LimitedReader<R>>>;
-
 /// Streams the entries of a UTF-8 file. The first node is the root of the subtree.
 pub(super) struct JsonReader<R: Read> {
-    values: serde_json::StreamDeserializer<'static, Input<R>, Records>,
-    remaining: Arc<AtomicU64>,
+    values: JsonValues<R>,
     pending: VecDeque<Record>,
     pub(super) root: Option<String>,
     pub(super) markers: Markers,
@@ -209,14 +182,8 @@ pub(super) struct JsonReader<R: Read> {
 
 impl<R: Read> JsonReader<R> {
     pub(super) fn new(inner: R) -> JsonReader<R> {
-        let remaining = Arc::new(AtomicU64::new(MAX_VALUE_BYTES));
-        let input = BufReader::new(LimitedReader {
-            inner,
-            remaining: remaining.clone(),
-        });
         JsonReader {
-            values: serde_json::Deserializer::from_reader(input).into_iter(),
-            remaining,
+            values: JsonValues::new(inner),
             pending: VecDeque::new(),
             root: None,
             markers: Markers::default(),
@@ -233,12 +200,11 @@ impl<R: Read> JsonReader<R> {
                 Some(record) => break record,
                 None => {}
             }
-            self.remaining.store(MAX_VALUE_BYTES, Ordering::Relaxed);
-            match self.values.next() {
-                None => return Ok(None),
-                Some(Ok(Records(records))) => self.pending = records.into(),
-                Some(Err(error)) => return Err(describe(&error)),
+            let values: Vec<Records> = self.values.next()?;
+            if values.is_empty() {
+                return Ok(None);
             }
+            self.pending.extend(values.into_iter().flat_map(|it| it.0));
         };
         if let Some(format) = record.format {
             // Of two concatenated exports, the second needs its own closing object.
@@ -258,16 +224,5 @@ impl<R: Read> JsonReader<R> {
         };
         entry.path = path.to_owned();
         Ok(Some(entry))
-    }
-}
-
-fn describe(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    if text.starts_with("invalid unicode code point") {
-        format!("{text}: save the file as UTF-8")
-    } else if error.is_syntax() || error.is_eof() {
-        format!("invalid JSON: {text}")
-    } else {
-        text
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod directory;
 mod entry;
 mod file;
 pub(crate) mod json;
+mod json_values;
 pub(crate) mod layout;
 #[cfg(test)]
 mod tests;
