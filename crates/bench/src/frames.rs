@@ -13,7 +13,8 @@ use zooid_proto::{Jute, Writer};
 
 /// Encodes a complete request frame with xid 1.
 pub(crate) fn framed(request: &Request<'_>) -> Vec<u8> {
-    let mut frame = vec![0; 4];
+    let mut frame = Vec::with_capacity(1024);
+    frame.extend([0; 4]);
     let to = &mut Writer::for_network(&mut frame);
     RequestHeader {
         xid: 1,

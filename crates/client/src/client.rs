@@ -484,7 +484,9 @@ impl Client {
     ///
     /// Returns [`Error::Multi`], which identifies the operation that failed.
     pub async fn multi(&self, ops: &[Op<'_>]) -> Result<Vec<OpResult>, Error> {
-        let mut request = MultiRequest::default();
+        let mut request = MultiRequest {
+            ops: Vec::with_capacity(ops.len()),
+        };
         for op in ops {
             let sequential = op.is_sequential();
             let full = self.full_text(OpCode::Multi, op.path(), sequential)?;

@@ -14,8 +14,10 @@ pub fn format(acl: &[Acl<'_>]) -> String {
 /// Formats one entry as `scheme:id:perms`.
 pub fn format_entry(entry: &Acl<'_>) -> String {
     let (scheme, id) = (entry.id.scheme(), entry.id.name());
-    let letters: String = perms::letters(entry.perms).collect();
-    format!("{scheme}:{id}:{letters}")
+    let mut text = String::with_capacity(scheme.len() + id.len() + "::cdrwa".len());
+    text.extend([scheme, ":", id, ":"]);
+    text.extend(perms::letters(entry.perms));
+    text
 }
 
 /// Parses `scheme:id:perms,...`. An ID may contain colons, and an `x509` ID also commas.

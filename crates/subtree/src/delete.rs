@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::{MissedTickBehavior, interval};
 use zooid_client::{Client, Error, ErrorCode};
 
@@ -72,42 +73,44 @@ pub async fn delete_node(client: &Client, path: &str, version: Option<i32>) -> R
 ///
 /// # Errors
 /// The root does not exist, the session was lost, or too many nodes remain.
-pub async fn delete_subtree(
-    client: &Client,
-    root: &str,
+pub fn delete_subtree<'a>(
+    client: &'a Client,
+    root: &'a str,
     options: DeleteOptions,
-    tracker: &mut ProgressTracker,
-) -> Result<(), OperationError> {
-    let mut walker = Walker::new(client, root).without_child_names();
-    let mut writer = BatchWriter::new(client).max_ops(options.batch_size);
-    let mut order = PostOrder::default();
-    loop {
-        let visit = walker.next().await?;
-        while let Some(delete) = order.leave(visit.as_ref()) {
-            writer.push(delete, true).await?;
-            tracker.collect(&mut writer)?;
+    tracker: &'a mut ProgressTracker,
+) -> BoxFuture<'a, Result<(), OperationError>> {
+    Box::pin(async move {
+        let mut walker = Walker::new(client, root).without_child_names();
+        let mut writer = BatchWriter::new(client).max_ops(options.batch_size);
+        let mut order = PostOrder::default();
+        loop {
+            let visit = walker.next().await?;
+            while let Some(delete) = order.leave(visit.as_ref()) {
+                writer.push(delete, true).await?;
+                tracker.collect(&mut writer)?;
+            }
+            let Some(visit) = visit else {
+                return tracker.finish(writer).await;
+            };
+            let path = visit.path();
+            let problem = match (options.unchanged_since, visit.stat()) {
+                // Deleting needs no read permission. The server rejects it if the node has children.
+                (None, _) => {
+                    order.enter(path, None);
+                    continue;
+                }
+                (Some(zxid), Some(stat)) if stat.czxid.max(stat.mzxid) <= zxid => {
+                    // The version check covers changes between this read and the delete.
+                    order.enter(path, Some(stat.version));
+                    continue;
+                }
+                (Some(_), Some(_)) => Problem::Modified(path.to_owned()),
+                (Some(_), None) => Problem::Unreadable(path.to_owned()),
+            };
+            writer.protect(path);
+            tracker.problem(problem)?;
         }
-        let Some(visit) = visit else {
-            return tracker.finish(writer).await;
-        };
-        let path = visit.path();
-        let problem = match (options.unchanged_since, visit.stat()) {
-            // Deleting needs no read permission. The server rejects it if the node has children.
-            (None, _) => {
-                order.enter(path, None);
-                continue;
-            }
-            (Some(zxid), Some(stat)) if stat.czxid.max(stat.mzxid) <= zxid => {
-                // The version check covers changes between this read and the delete.
-                order.enter(path, Some(stat.version));
-                continue;
-            }
-            (Some(_), Some(_)) => Problem::Modified(path.to_owned()),
-            (Some(_), None) => Problem::Unreadable(path.to_owned()),
-        };
-        writer.protect(path);
-        tracker.problem(problem)?;
-    }
+    })
 }
 
 /// Deletes the nodes of a depth-first `walker` that match `filter`, at most `rate` per second. A match stays, and counts

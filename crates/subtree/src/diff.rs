@@ -7,6 +7,7 @@ use crate::export::Entry;
 use crate::path::{is_within, walk_order};
 use crate::source::{Item, Source};
 use crate::tracker::{OperationError, ProgressTracker};
+use futures_util::future::BoxFuture;
 
 /// A node that differs. Sequence counters are not compared.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,38 +87,40 @@ impl Diff {
     ///
     /// # Errors
     /// A source fails, or a file is not sorted.
-    pub async fn next(
-        &mut self,
-        tracker: &mut ProgressTracker,
-    ) -> Result<Option<Difference>, OperationError> {
-        loop {
-            let order = match (&self.old.head, &self.new.head) {
-                (None, None) => return Ok(None),
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-                (Some(old), Some(new)) => walk_order(old.path(), new.path()),
-            };
-            let (mut old, mut new) = (None, None);
-            if order.is_le() {
-                old = self.old.advance(tracker).await?;
-            }
-            if order.is_ge() {
-                new = self.new.advance(tracker).await?;
-            }
-            tracker.progress();
-            match (old, new) {
-                (Some(Item::Unreadable(path)), _) | (_, Some(Item::Unreadable(path))) => {
-                    self.old.skip_within(&path, tracker).await?;
-                    self.new.skip_within(&path, tracker).await?;
+    pub fn next<'a>(
+        &'a mut self,
+        tracker: &'a mut ProgressTracker,
+    ) -> BoxFuture<'a, Result<Option<Difference>, OperationError>> {
+        Box::pin(async move {
+            loop {
+                let order = match (&self.old.head, &self.new.head) {
+                    (None, None) => return Ok(None),
+                    (Some(_), None) => Ordering::Less,
+                    (None, Some(_)) => Ordering::Greater,
+                    (Some(old), Some(new)) => walk_order(old.path(), new.path()),
+                };
+                let (mut old, mut new) = (None, None);
+                if order.is_le() {
+                    old = self.old.advance(tracker).await?;
                 }
-                (Some(Item::Entry(old, _)), None) => return Ok(Some(Difference::Removed(old))),
-                (None, Some(Item::Entry(new, _))) => return Ok(Some(Difference::Added(new))),
-                (Some(Item::Entry(old, _)), Some(Item::Entry(new, _))) if !same(&old, &new) => {
-                    return Ok(Some(Difference::Changed(old, new)));
+                if order.is_ge() {
+                    new = self.new.advance(tracker).await?;
                 }
-                _ => {}
+                tracker.progress();
+                match (old, new) {
+                    (Some(Item::Unreadable(path)), _) | (_, Some(Item::Unreadable(path))) => {
+                        self.old.skip_within(&path, tracker).await?;
+                        self.new.skip_within(&path, tracker).await?;
+                    }
+                    (Some(Item::Entry(old, _)), None) => return Ok(Some(Difference::Removed(old))),
+                    (None, Some(Item::Entry(new, _))) => return Ok(Some(Difference::Added(new))),
+                    (Some(Item::Entry(old, _)), Some(Item::Entry(new, _))) if !same(&old, &new) => {
+                        return Ok(Some(Difference::Changed(old, new)));
+                    }
+                    _ => {}
+                }
             }
-        }
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use futures_util::future::BoxFuture;
 use zooid_client::Client;
 
 use crate::export::directory::DirectoryWriter;
@@ -59,18 +60,20 @@ impl<'a> Exporter<'a> {
     ///
     /// # Errors
     /// The walk or the output fails, or too many nodes have a problem.
-    pub async fn write(
-        &mut self,
+    pub fn write<'w>(
+        &'w mut self,
         format: Format,
-        output: &mut (impl Write + Send),
-    ) -> Result<(), OperationError> {
-        if !format.gzip {
-            return self.write_uncompressed(format, output).await;
-        }
-        let mut encoder = GzEncoder::new(output, Compression::default());
-        self.write_uncompressed(format, &mut encoder).await?;
-        encoder.finish()?;
-        Ok(())
+        mut output: &'w mut (dyn Write + Send),
+    ) -> BoxFuture<'w, Result<(), OperationError>> {
+        Box::pin(async move {
+            if !format.gzip {
+                return self.write_uncompressed(format, &mut output).await;
+            }
+            let mut encoder = GzEncoder::new(output, Compression::default());
+            self.write_uncompressed(format, &mut encoder).await?;
+            encoder.finish()?;
+            Ok(())
+        })
     }
 
     /// Writes the subtree to a directory, which stays as it is unless the export is complete.
@@ -122,7 +125,8 @@ impl<'a> Exporter<'a> {
             return Ok(archive.finish()?);
         }
         while let Some(entry) = self.next_entry().await? {
-            writeln!(output, "{}", json::format(&entry, self.root))?;
+            output.write_all(json::format(&entry, self.root).as_bytes())?;
+            output.write_all(b"\n")?;
         }
         if self.is_complete() {
             writeln!(output, "{}", json::CLOSING_LINE)?;

@@ -12,6 +12,8 @@
 //! The operations [`copy`], [`delete`], [`diff`], [`Exporter`], [`outline`] and [`usage`] are built on
 //! them. An operation reports progress and per-node problems through a [`ProgressTracker`] and continues;
 //! it returns an [`OperationError`] only if it cannot continue.
+//!
+//! The operations that loop over nodes return boxed futures, so that they are compiled in this crate, which is optimised for speed.
 
 pub mod acl;
 pub mod copy;

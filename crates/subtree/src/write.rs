@@ -4,6 +4,7 @@ use std::collections::{HashSet, VecDeque};
 use std::mem::take;
 
 use futures_util::future::join_all;
+use tokio::task::JoinSet;
 use zooid_client::internal::expecting_denial;
 use zooid_client::{Acl, Client, CreateMode, Error, ErrorCode, Op, acl};
 use zooid_proto::counter_jump_acl;
@@ -162,6 +163,9 @@ pub struct CompletedWrite<T = ()> {
     pub status: Status,
 }
 
+/// The index and error code of the write that a transaction failed at, if any.
+type CommitResult = Result<Option<(usize, i32)>, Error>;
+
 /// Applies writes in order, in as few transactions as the size limits allow.
 ///
 /// When the server rejects a write, the rest of its batch is retried without it. Each write yields
@@ -174,6 +178,9 @@ pub struct BatchWriter<T = ()> {
     batch: VecDeque<(Write, T)>,
     batch_ops: usize,
     batch_bytes: usize,
+    /// The previous batch, which is in flight while this one fills. The next is sent only after its result.
+    sent: JoinSet<(Vec<Write>, CommitResult)>,
+    sent_tags: Vec<T>,
     outcomes: Vec<CompletedWrite<T>>,
     /// Nodes that could not be created.
     missing: HashSet<String>,
@@ -191,6 +198,8 @@ impl<T> BatchWriter<T> {
             batch: VecDeque::new(),
             batch_ops: 0,
             batch_bytes: 0,
+            sent: JoinSet::new(),
+            sent_tags: Vec::new(),
             outcomes: Vec::new(),
             missing: HashSet::new(),
             protected: HashSet::new(),
@@ -248,11 +257,12 @@ impl<T> BatchWriter<T> {
             false => self.max_ops,
         };
         let same_kind = |(last, _): &(Write, T)| last.is_set_acl() == write.is_set_acl();
-        if self.batch_ops.saturating_add(ops) > max_ops
-            || self.batch_bytes.saturating_add(bytes) > MAX_BATCH_BYTES
-            || !self.batch.back().is_none_or(same_kind)
-        {
+        let is_full = self.batch_ops.saturating_add(ops) > max_ops
+            || self.batch_bytes.saturating_add(bytes) > MAX_BATCH_BYTES;
+        if !self.batch.back().is_none_or(same_kind) || is_full && write.op().is_none() {
             self.flush().await?;
+        } else if is_full {
+            self.send().await?;
         }
         let status = match &write {
             _ if self.is_blocked(&write) => Status::Blocked,
@@ -300,18 +310,60 @@ impl<T> BatchWriter<T> {
         Ok(())
     }
 
-    /// Sends the batch.
+    /// Sends the batch, and waits for all outcomes.
     ///
     /// # Errors
     /// The connection or the session was lost, a path is invalid, or the server rejected a request
     /// as a whole. The unfinished writes of the batch are dropped without an outcome, and may or
     /// may not have been applied.
     pub async fn flush(&mut self) -> Result<(), Error> {
+        let batch = self.take_batch().await?;
+        match batch.front().is_some_and(|(write, _)| write.is_set_acl()) {
+            true => self.set_acls(batch).await,
+            false => self.complete(batch, None).await,
+        }
+    }
+
+    /// Sends the batch without waiting for its result.
+    async fn send(&mut self) -> Result<(), Error> {
+        let (client, writes): (_, Vec<Write>);
+        (client, (writes, self.sent_tags)) = (
+            self.client.clone(),
+            self.take_batch().await?.into_iter().unzip(),
+        );
+        if !writes.is_empty() {
+            self.sent.spawn(async move {
+                let result = commit(&client, writes.iter().collect()).await;
+                (writes, result)
+            });
+        }
+        Ok(())
+    }
+
+    /// Completes the batch in flight, and returns the writes of the next one that its rejections do not block.
+    async fn take_batch(&mut self) -> Result<VecDeque<(Write, T)>, Error> {
         (self.batch_ops, self.batch_bytes) = (0, 0);
         let mut batch = take(&mut self.batch);
-        if batch.front().is_some_and(|(write, _)| write.is_set_acl()) {
-            return self.set_acls(batch).await;
+        if let Some(sent) = self.sent.join_next().await {
+            let (writes, result) = sent.expect("the task is not aborted and does not panic");
+            let (sent, is_rejected) = (
+                writes.into_iter().zip(take(&mut self.sent_tags)),
+                result != Ok(None),
+            );
+            self.complete(sent.collect(), Some(result)).await?;
+            if is_rejected {
+                self.drop_blocked(&mut batch, 0);
+            }
         }
+        Ok(batch)
+    }
+
+    /// Commits a batch, without the writes that are rejected. `first` is the result of an attempt that was already made.
+    async fn complete(
+        &mut self,
+        mut batch: VecDeque<(Write, T)>,
+        mut first: Option<CommitResult>,
+    ) -> Result<(), Error> {
         let mut rejections = 0;
         while !batch.is_empty() {
             // Each retry resends the batch, so many rejections would cost quadratic traffic.
@@ -319,8 +371,14 @@ impl<T> BatchWriter<T> {
                 true => batch.len(),
                 false => 1,
             };
-            let writes: Vec<&Write> = batch.iter().take(count).map(|(write, _)| write).collect();
-            let Some((index, code)) = commit(&self.client, writes).await? else {
+            let result = match first.take() {
+                Some(result) => result,
+                None => {
+                    let writes = Vec::from_iter(batch.iter().take(count).map(|(write, _)| write));
+                    commit(&self.client, writes).await
+                }
+            };
+            let Some((index, code)) = result? else {
                 self.transactions += 1;
                 for (write, tag) in batch.drain(..count) {
                     let status = Status::Applied;
@@ -333,16 +391,20 @@ impl<T> BatchWriter<T> {
             let status = self.reject(&write, code);
             self.outcomes.push(CompletedWrite { write, tag, status });
             // The writes before the rejected one do not depend on it.
-            for (write, tag) in batch.split_off(index) {
-                if self.is_blocked(&write) {
-                    let status = Status::Blocked;
-                    self.outcomes.push(CompletedWrite { write, tag, status });
-                } else {
-                    batch.push_back((write, tag));
-                }
-            }
+            self.drop_blocked(&mut batch, index);
         }
         Ok(())
+    }
+
+    fn drop_blocked(&mut self, batch: &mut VecDeque<(Write, T)>, start: usize) {
+        for (write, tag) in batch.split_off(start) {
+            if self.is_blocked(&write) {
+                let status = Status::Blocked;
+                self.outcomes.push(CompletedWrite { write, tag, status });
+            } else {
+                batch.push_back((write, tag));
+            }
+        }
     }
 
     async fn set_acls(&mut self, batch: VecDeque<(Write, T)>) -> Result<(), Error> {
@@ -444,17 +506,14 @@ pub(crate) fn check_unguarded(client: &Client, op: &'static str, path: &str) -> 
 }
 
 /// Sends one transaction. Returns the index and error code of the rejected write, if any.
-pub(crate) async fn commit(
-    client: &Client,
-    writes: Vec<&Write>,
-) -> Result<Option<(usize, i32)>, Error> {
+pub(crate) async fn commit(client: &Client, writes: Vec<&Write>) -> CommitResult {
     let step_path = |write: &&Write| match write {
         Write::RaiseCounter { path, .. } => child(path, STEP_NODE),
         _ => String::new(),
     };
     let step_paths: Vec<String> = writes.iter().map(step_path).collect();
     let open = acl::open();
-    let (mut ops, mut owners) = (Vec::new(), Vec::new());
+    let (mut ops, mut owners) = (Vec::with_capacity(writes.len()), Vec::new());
     for (index, (write, step)) in writes.iter().zip(&step_paths).enumerate() {
         ops.extend(write.op());
         if let Write::RaiseCounter { steps, .. } = write {

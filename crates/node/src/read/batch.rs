@@ -16,6 +16,11 @@ impl ReadContext<'_> {
         let request: ReadNodesRequest<'_> = read(&mut Reader::of_request(body))?;
         let (start, mut last_acl) = (out.len(), None);
         let paths = std::iter::once(&request.first).chain(request.others.iter().flatten());
+        self.tree.prefetch(
+            paths
+                .clone()
+                .map(|path| path.as_deref().unwrap_or_default().as_bytes()),
+        );
         for (index, path) in paths.enumerate() {
             if Cost::NODE.times(index) + Cost::of_bytes(out.len() - start) >= MAX_COST {
                 break;

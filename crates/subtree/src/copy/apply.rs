@@ -1,5 +1,6 @@
 //! Writes a copy that has passed its plan.
 
+use futures_util::future::LocalBoxFuture;
 use zooid_client::{Acl, Client};
 use zooid_proto::version;
 
@@ -17,52 +18,55 @@ impl CopyPlan {
     ///
     /// # Errors
     /// A subtree ACL cannot be installed, the source fails, the session was lost, or too many nodes have a problem.
-    pub async fn apply(
-        &mut self,
-        client: &Client,
-        installer: Option<&dyn RuleInstaller>,
-        tracker: &mut ProgressTracker,
-    ) -> Result<(), OperationError> {
-        self.installation.install(installer).await?;
-        let mut final_acls = Vec::new();
-        if self.writes > 0 {
-            self.source.rewind()?;
-            let mut comparison = Comparison::new(client, &mut self.source, &self.to, self.options);
-            let mut writer = BatchWriter::new(client);
-            while let Some(mut pair) = comparison.next(tracker).await? {
-                if pair.is_unchanged() {
-                    tracker.progress();
-                    continue;
+    pub fn apply<'a>(
+        &'a mut self,
+        client: &'a Client,
+        installer: Option<&'a dyn RuleInstaller>,
+        tracker: &'a mut ProgressTracker,
+    ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            self.installation.install(installer).await?;
+            let mut final_acls = Vec::new();
+            if self.writes > 0 {
+                self.source.rewind()?;
+                let mut comparison =
+                    Comparison::new(client, &mut self.source, &self.to, self.options);
+                let mut writer = BatchWriter::new(client);
+                while let Some(mut pair) = comparison.next(tracker).await? {
+                    if pair.is_unchanged() {
+                        tracker.progress();
+                        continue;
+                    }
+                    if pair.is_parent
+                        && !matches!(pair.action, Action::Update { acl: false, .. })
+                        && let Some(working) = (pair.entry.acl.as_ref())
+                            .and_then(|acl| self.preflight.working_acl(acl))
+                    {
+                        final_acls.extend(
+                            pair.entry
+                                .acl
+                                .replace(working)
+                                .map(|acl| (pair.path.clone(), acl)),
+                        );
+                    }
+                    write(&mut writer, pair).await?;
+                    tracker.collect(&mut writer)?;
                 }
-                if pair.is_parent
-                    && !matches!(pair.action, Action::Update { acl: false, .. })
-                    && let Some(working) =
-                        (pair.entry.acl.as_ref()).and_then(|acl| self.preflight.working_acl(acl))
-                {
-                    final_acls.extend(
-                        pair.entry
-                            .acl
-                            .replace(working)
-                            .map(|acl| (pair.path.clone(), acl)),
-                    );
-                }
-                write(&mut writer, pair).await?;
-                tracker.collect(&mut writer)?;
+                tracker.finish(writer).await?;
+                self.counters = comparison.into_counters();
             }
-            tracker.finish(writer).await?;
-            self.counters = comparison.into_counters();
-        }
-        let counters = std::mem::take(&mut self.counters);
-        for failure in counters
-            .raise_counting(client, &mut tracker.counters_raised)
-            .await?
-        {
-            tracker.counter_failed(failure);
-        }
-        if self.options.deletes && tracker.summary.failed == 0 {
-            delete_extra_nodes(client, &self.extra.roots, tracker).await?;
-        }
-        set_final_acls(client, final_acls, tracker).await
+            let counters = std::mem::take(&mut self.counters);
+            for failure in counters
+                .raise_counting(client, &mut tracker.counters_raised)
+                .await?
+            {
+                tracker.counter_failed(failure);
+            }
+            if self.options.deletes && tracker.summary.failed == 0 {
+                delete_extra_nodes(client, &self.extra.roots, tracker).await?;
+            }
+            set_final_acls(client, final_acls, tracker).await
+        })
     }
 }
 

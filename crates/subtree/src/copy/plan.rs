@@ -1,5 +1,6 @@
 //! Finds everything that would make a copy differ from its original, before anything is written.
 
+use futures_util::future::LocalBoxFuture;
 use zooid_client::internal::server_path;
 use zooid_client::{Client, CreateMode};
 
@@ -54,83 +55,85 @@ impl CopyPlan {
     ///
     /// # Errors
     /// The copy would be inexact, less private than its original, or delete too much. Or a request or the source fails.
-    pub async fn new(
-        client: &Client,
+    pub fn new<'a>(
+        client: &'a Client,
         mut source: Source,
-        to: &str,
+        to: &'a str,
         options: CopyOptions,
-        tracker: &mut ProgressTracker,
-    ) -> Result<CopyPlan, OperationError> {
-        check_destination(client, to).await?;
-        if options.deletes
-            && let Some(file) = source
-                .as_file()
-                .filter(|it| it.is_complete() == Some(false))
-        {
-            return Err(OperationError::Input {
+        tracker: &'a mut ProgressTracker,
+    ) -> LocalBoxFuture<'a, Result<CopyPlan, OperationError>> {
+        Box::pin(async move {
+            check_destination(client, to).await?;
+            if options.deletes
+                && let Some(file) = source
+                    .as_file()
+                    .filter(|it| it.is_complete() == Some(false))
+            {
+                return Err(OperationError::Input {
                 file: file.name().to_owned(),
                 reason: "the export is incomplete, so nothing was changed: it does not have its closing marker. Export again, or omit --delete".to_owned(),
             });
-        }
-        if !options.accepts_target_access {
-            source.read_rules(client).await?;
-        }
-        let is_file = source.as_file().is_some();
-        let mut comparison = Comparison::new(client, &mut source, to, options);
-        let mut checks = Checks::new(client, options);
-        let (mut writes, mut changes, mut has_destination) = (0, Vec::new(), false);
-        while let Some(pair) = comparison.next(tracker).await? {
-            checks.check_access(&pair).await?;
-            if let Some(problem) = checks.check_writes(&pair).await? {
-                tracker.problem(problem)?;
             }
-            let is_new = matches!(pair.action, Action::Create);
-            has_destination |= !is_new;
-            writes += u64::from(!pair.is_unchanged());
-            if options.is_dry_run && !pair.is_unchanged() {
-                let change = if is_new {
-                    PlannedChange::Create
-                } else {
-                    PlannedChange::Update
-                };
-                changes.push((change, pair.path.clone()));
+            if !options.accepts_target_access {
+                source.read_rules(client).await?;
             }
-            checks
-                .distant
-                .extend(Some(pair).filter(|it| it.entry.next_sequence > Some(MAX_STEPS)));
-        }
-        for pair in std::mem::take(&mut checks.distant) {
-            let children = comparison.children.get(&pair.path).copied().unwrap_or(0);
-            if let Some(problem) = checks.check_counter(&pair, children).await? {
-                tracker.problem(problem)?;
+            let is_file = source.as_file().is_some();
+            let mut comparison = Comparison::new(client, &mut source, to, options);
+            let mut checks = Checks::new(client, options);
+            let (mut writes, mut changes, mut has_destination) = (0, Vec::new(), false);
+            while let Some(pair) = comparison.next(tracker).await? {
+                checks.check_access(&pair).await?;
+                if let Some(problem) = checks.check_writes(&pair).await? {
+                    tracker.problem(problem)?;
+                }
+                let is_new = matches!(pair.action, Action::Create);
+                has_destination |= !is_new;
+                writes += u64::from(!pair.is_unchanged());
+                if options.is_dry_run && !pair.is_unchanged() {
+                    let change = if is_new {
+                        PlannedChange::Create
+                    } else {
+                        PlannedChange::Update
+                    };
+                    changes.push((change, pair.path.clone()));
+                }
+                checks
+                    .distant
+                    .extend(Some(pair).filter(|it| it.entry.next_sequence > Some(MAX_STEPS)));
             }
-        }
-        if tracker.summary.failed > 0 {
-            return Err(OperationError::Inexact(tracker.summary.failed));
-        }
-        let (report, counters) = (comparison.report, comparison.into_counters());
-        let extra = match source.as_file().filter(|_| has_destination) {
-            Some(file) => plan_deletes(client, to, file, options, &mut changes).await?,
-            None => ExtraNodes::default(),
-        };
-        let kept = extra.roots.iter().filter(|_| !options.deletes);
-        let installation = checks.installation(is_file, kept).await?;
-        let rules = installation.changes.iter().filter(|_| options.is_dry_run);
-        changes.splice(
-            ..0,
-            rules.map(|it| (PlannedChange::Protect, it.path.clone())),
-        );
-        Ok(CopyPlan {
-            source,
-            to: to.to_owned(),
-            options,
-            preflight: checks.preflight,
-            counters,
-            installation,
-            writes,
-            report,
-            extra,
-            changes,
+            for pair in std::mem::take(&mut checks.distant) {
+                let children = comparison.children.get(&pair.path).copied().unwrap_or(0);
+                if let Some(problem) = checks.check_counter(&pair, children).await? {
+                    tracker.problem(problem)?;
+                }
+            }
+            if tracker.summary.failed > 0 {
+                return Err(OperationError::Inexact(tracker.summary.failed));
+            }
+            let (report, counters) = (comparison.report, comparison.into_counters());
+            let extra = match source.as_file().filter(|_| has_destination) {
+                Some(file) => plan_deletes(client, to, file, options, &mut changes).await?,
+                None => ExtraNodes::default(),
+            };
+            let kept = extra.roots.iter().filter(|_| !options.deletes);
+            let installation = checks.installation(is_file, kept).await?;
+            let rules = installation.changes.iter().filter(|_| options.is_dry_run);
+            changes.splice(
+                ..0,
+                rules.map(|it| (PlannedChange::Protect, it.path.clone())),
+            );
+            Ok(CopyPlan {
+                source,
+                to: to.to_owned(),
+                options,
+                preflight: checks.preflight,
+                counters,
+                installation,
+                writes,
+                report,
+                extra,
+                changes,
+            })
         })
     }
 

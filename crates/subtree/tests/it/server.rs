@@ -232,3 +232,26 @@ async fn a_walk_without_child_names_visits_the_same_nodes() {
         assert!(visits == describe(walker()).await, "{fields:?}");
     }
 }
+
+#[tokio::test]
+async fn a_rejection_blocks_the_writes_of_the_next_batch() {
+    let server = Server::start().await;
+    let mut writer = BatchWriter::new(&server.client().await).max_ops(2);
+    for path in ["/missing/a", "/b", "/missing/a/c", "/b/d", "/b/d/e"] {
+        writer
+            .push(create(path, b"", perms::ALL), path)
+            .await
+            .unwrap();
+    }
+    writer.flush().await.unwrap();
+    let outcomes = writer.take_outcomes().into_iter();
+    let failed = Vec::from_iter(
+        outcomes
+            .filter(|it| it.status != Status::Applied)
+            .map(|it| (it.tag, it.status == Status::Blocked)),
+    );
+    assert_eq!(
+        (failed, writer.transactions()),
+        (vec![("/missing/a", false), ("/missing/a/c", true)], 3)
+    );
+}
