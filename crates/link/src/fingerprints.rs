@@ -48,7 +48,7 @@ struct Fingerprint {
 }
 
 /// One path on both sides. The target's fingerprint takes space only where it differs.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Entry {
     /// Meaningless unless `is_in_source` is set.
     source: Fingerprint,
@@ -56,8 +56,21 @@ struct Entry {
     target: TargetState,
 }
 
-#[derive(Debug, Clone, Copy)]
+impl Entry {
+    fn expand(&self, path: &str, differing: &HashMap<Box<str>, Fingerprint>) -> FingerprintPair {
+        let source = self.is_in_source.then_some(self.source);
+        let target = match self.target {
+            TargetState::Absent => None,
+            TargetState::Equal => source,
+            TargetState::Different => Some(differing[path]),
+        };
+        FingerprintPair { source, target }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
 enum TargetState {
+    #[default]
     Absent,
     Equal,
     /// The fingerprint is in [`Fingerprints::differing`].
@@ -79,6 +92,8 @@ pub(crate) struct Fingerprints {
     /// The distinct ACL hashes, and the index of each.
     acls: Vec<Hash>,
     acl_indices: HashMap<Hash, u32>,
+    /// The last ACL that was hashed, with its index. Neighbours mostly share one.
+    last_acl: Option<(Vec<Acl<'static>>, u32)>,
     /// The copies of the source's ephemeral nodes.
     pub(crate) ephemerals: BTreeSet<String>,
     pub(crate) containers: HashSet<String>,
@@ -92,6 +107,7 @@ impl Fingerprints {
             differing: HashMap::new(),
             acls: Vec::new(),
             acl_indices: HashMap::new(),
+            last_acl: None,
             ephemerals: BTreeSet::new(),
             containers: HashSet::new(),
         }
@@ -113,7 +129,9 @@ impl Fingerprints {
             let hash = hash.map(|hash| if hash == NULL_HASH { null } else { hash });
             hash.with_context(|| format!("the source sent no hash for {path}"))
         };
-        let mut current = self.sides(&path).source;
+        let mut current = matches!(change.kind, Kind::Set | Kind::Acl)
+            .then(|| self.sides(&path).source)
+            .flatten();
         // A replayed create can replace a node that the scan saw in a later incarnation.
         if matches!(change.kind, Kind::Create | Kind::Delete) {
             self.containers.remove(&path);
@@ -123,7 +141,6 @@ impl Fingerprints {
         }
         match (change.kind, &mut current) {
             (Kind::State | Kind::Create, _) => {
-                current = None;
                 if let Some(ReplicaNodes { node, owner }) =
                     ReplicaNodes::new(&self.options, &path, change)?
                 {
@@ -140,7 +157,7 @@ impl Fingerprints {
                     }
                 }
             }
-            (Kind::Delete, _) => current = None,
+            (Kind::Delete, _) => {}
             (Kind::Set, Some(node)) => node.data = hash(change.data)?,
             (Kind::Acl, Some(node)) => {
                 let acl = self
@@ -157,35 +174,26 @@ impl Fingerprints {
     }
 
     fn set_source(&mut self, path: &str, node: Option<Fingerprint>, changed: &mut dyn FnMut(&str)) {
-        let target = self.sides(path).target;
-        self.store(
-            path,
-            &FingerprintPair {
-                source: node,
-                target,
-            },
-        );
+        self.update(path, |sides| sides.source = node);
         changed(path);
     }
 
     fn sides(&self, path: &str) -> FingerprintPair {
         let entry = self.nodes.get(path);
-        entry.map_or_else(FingerprintPair::default, |entry| self.expand(path, entry))
+        entry.map_or_else(FingerprintPair::default, |entry| {
+            entry.expand(path, &self.differing)
+        })
     }
 
-    fn expand(&self, path: &str, entry: &Entry) -> FingerprintPair {
-        let source = entry.is_in_source.then_some(entry.source);
-        let target = match entry.target {
-            TargetState::Absent => None,
-            TargetState::Equal => source,
-            TargetState::Different => Some(self.differing[path]),
-        };
-        FingerprintPair { source, target }
-    }
-
-    fn store(&mut self, path: &str, sides: &FingerprintPair) {
-        self.differing.remove(path);
-        let entry = Entry {
+    /// Changes the sides of a path with one lookup, and returns them.
+    fn update(&mut self, path: &str, change: impl FnOnce(&mut FingerprintPair)) -> FingerprintPair {
+        let entry = self.nodes.get_or_insert(path, Entry::default());
+        let mut sides = entry.expand(path, &self.differing);
+        if matches!(entry.target, TargetState::Different) {
+            self.differing.remove(path);
+        }
+        change(&mut sides);
+        *entry = Entry {
             source: sides.source.unwrap_or_default(),
             is_in_source: sides.source.is_some(),
             target: match sides.target {
@@ -197,7 +205,7 @@ impl Fingerprints {
                 }
             },
         };
-        *self.nodes.get_or_insert(path, entry) = entry;
+        sides
     }
 
     /// Reads the whole target side, and returns the differences sorted by path.
@@ -246,9 +254,7 @@ impl Fingerprints {
             data: comparable(&self.options, &node.path, data_hash(node.data.as_deref())),
             acl: self.acl_index(path, &node.acl),
         });
-        let source = self.sides(path).source;
-        let sides = FingerprintPair { source, target };
-        self.store(path, &sides);
+        let sides = self.update(path, |sides| sides.target = target);
         let there = found.map(|node| node.stat);
         differences.extend(sides.differences(there).into_iter().flatten().map(|what| {
             let path = path.to_owned();
@@ -257,9 +263,14 @@ impl Fingerprints {
     }
 
     /// The order of an ACL does not matter, and a link never changes the ACL of `/`.
-    fn acl_index(&mut self, path: &str, acl: &[Acl<'_>]) -> u32 {
-        let entries = acl.iter().filter(|_| path != "/");
-        let entries = entries.map(|entry| (entry.id.scheme(), entry.id.name(), entry.perms));
+    fn acl_index(&mut self, path: &str, acl: &[Acl<'static>]) -> u32 {
+        let acl = if path == "/" { &[] } else { acl };
+        if let Some((_, index)) = self.last_acl.as_ref().filter(|(last, _)| last == acl) {
+            return *index;
+        }
+        let entries = acl
+            .iter()
+            .map(|entry| (entry.id.scheme(), entry.id.name(), entry.perms));
         let mut hasher = Sha256::new();
         for (scheme, id, perms) in entries.collect::<BTreeSet<_>>() {
             add_text(&mut hasher, scheme);
@@ -267,10 +278,12 @@ impl Fingerprints {
             hasher.update(perms.to_be_bytes());
         }
         let index = self.acl_indices.entry(hasher.finalize().into());
-        *index.or_insert_with_key(|hash| {
+        let index = *index.or_insert_with_key(|hash| {
             self.acls.push(*hash);
             u32::try_from(self.acls.len() - 1).expect("a tree has fewer than 2^32 ACLs")
-        })
+        });
+        self.last_acl = Some((acl.to_vec(), index));
+        index
     }
 
     /// Returns the digests of each subtree.
@@ -278,7 +291,7 @@ impl Fingerprints {
         let roots = self.options.map.target_roots();
         let mut source = self.root_digests(&roots, |sides| sides.source);
         let is_equal = self.nodes.iter().all(|(path, entry)| {
-            let sides = self.expand(path, entry);
+            let sides = entry.expand(path, &self.differing);
             sides.source == sides.target
         });
         let mut target = match is_equal {
@@ -309,7 +322,7 @@ impl Fingerprints {
         let (mut open, mut digests) = (HashMap::<&str, Sha256>::new(), HashMap::new());
         // In descending order of paths, every node follows its descendants.
         for (path, entry) in self.nodes.sorted().rev() {
-            let (hasher, sides) = (open.remove(path), &self.expand(path, entry));
+            let (hasher, sides) = (open.remove(path), &entry.expand(path, &self.differing));
             let Some(hasher) = hasher.or_else(|| side(sides).map(|node| start(Some(node)))) else {
                 continue;
             };

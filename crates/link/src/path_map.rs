@@ -7,13 +7,14 @@ const CHUNK_ENTRIES: usize = 256;
 const MIN_SLOTS: usize = 16;
 const EMPTY: u32 = u32::MAX;
 
-/// An insert-only map. An entry takes its path, its value and about 12 bytes.
+/// An insert-only map. An entry takes its path, its value and about 20 bytes.
 #[derive(Debug)]
 pub(crate) struct PathMap<V> {
     chunks: Vec<Chunk<V>>,
     len: usize,
-    /// A hash table of entry indices with linear probing. It is at most three quarters full.
-    slots: Vec<u32>,
+    /// A hash table of entry indices with linear probing. It is at most three quarters full. The hash beside each index
+    /// spares probes and growth the cache misses of reading other paths.
+    slots: Vec<(u32, u32)>,
     hasher: RandomState,
 }
 
@@ -30,7 +31,7 @@ impl<V> Default for PathMap<V> {
         PathMap {
             chunks: Vec::new(),
             len: 0,
-            slots: vec![EMPTY; MIN_SLOTS],
+            slots: vec![(EMPTY, 0); MIN_SLOTS],
             hasher: RandomState::new(),
         }
     }
@@ -42,12 +43,12 @@ impl<V> PathMap<V> {
     }
 
     pub(crate) fn get(&self, path: &str) -> Option<&V> {
-        let index = self.slots[self.slot(path)];
+        let index = self.slots[self.slot(path).0].0;
         (index != EMPTY).then(|| self.entry(index).1)
     }
 
     pub(crate) fn get_mut(&mut self, path: &str) -> Option<&mut V> {
-        let index = self.slots[self.slot(path)];
+        let index = self.slots[self.slot(path).0].0;
         (index != EMPTY).then(|| self.value_mut(index))
     }
 
@@ -56,11 +57,11 @@ impl<V> PathMap<V> {
         if self.len >= self.slots.len() / 4 * 3 {
             self.grow();
         }
-        let slot = self.slot(path);
-        if self.slots[slot] == EMPTY {
-            self.slots[slot] = self.push(path, value);
+        let (slot, hash) = self.slot(path);
+        if self.slots[slot].0 == EMPTY {
+            self.slots[slot] = (self.push(path, value), hash);
         }
-        self.value_mut(self.slots[slot])
+        self.value_mut(self.slots[slot].0)
     }
 
     /// Returns the entries in the order of their insertion.
@@ -84,11 +85,19 @@ impl<V> PathMap<V> {
         0..u32::try_from(self.len).expect("a tree has fewer than 2^32 nodes")
     }
 
-    /// Returns the slot that holds `path`, or the empty slot where it belongs.
-    fn slot(&self, path: &str) -> usize {
+    /// Returns the slot that holds `path`, or the empty slot where it belongs, and the hash of the path.
+    fn slot(&self, path: &str) -> (usize, u32) {
+        let hash = self.hasher.hash_one(path) as u32;
+        (self.probe(hash, |index| self.entry(index).0 == path), hash)
+    }
+
+    fn probe(&self, hash: u32, is_match: impl Fn(u32) -> bool) -> usize {
         let mask = self.slots.len() - 1;
-        let mut slot = self.hasher.hash_one(path) as usize & mask;
-        while self.slots[slot] != EMPTY && self.entry(self.slots[slot]).0 != path {
+        let mut slot = hash as usize & mask;
+        while let (index, found) = self.slots[slot]
+            && index != EMPTY
+            && !(found == hash && is_match(index))
+        {
             slot = (slot + 1) & mask;
         }
         slot
@@ -128,16 +137,13 @@ impl<V> PathMap<V> {
     }
 
     fn grow(&mut self) {
-        let mut slots = vec![EMPTY; 2 * self.slots.len()];
-        let mask = slots.len() - 1;
-        for index in self.indices() {
-            let mut slot = self.hasher.hash_one(self.entry(index).0) as usize & mask;
-            while slots[slot] != EMPTY {
-                slot = (slot + 1) & mask;
+        let larger = vec![(EMPTY, 0); 2 * self.slots.len()];
+        for (index, hash) in std::mem::replace(&mut self.slots, larger) {
+            if index != EMPTY {
+                let slot = self.probe(hash, |_| false);
+                self.slots[slot] = (index, hash);
             }
-            slots[slot] = index;
         }
-        self.slots = slots;
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 use zooid_model::id::{HexId, parse_id};
 use zooid_model::link::{cursor_text, cursor_zxid};
 use zooid_proto::reserved::{LINKS, POLICY, is_policy};
@@ -429,8 +428,7 @@ fn data_hash(metadata: &Metadata) -> anyhow::Result<Vec<u8>> {
     let Some(digits) = &metadata.sha256 else {
         return Ok(NULL_HASH.to_vec());
     };
-    let byte = |index: usize| u8::from_str_radix(digits.get(2 * index..2 * index + 2)?, 16).ok();
-    let bytes: Option<Vec<u8>> = (0..Sha256::output_size()).map(byte).collect();
+    let bytes = <[u8; 32] as hex::FromHex>::from_hex(digits.as_bytes()).map(Vec::from);
     bytes.with_context(|| format!("{digits:?} is not a SHA-256"))
 }
 

@@ -322,7 +322,11 @@ pub(super) fn content(to: &mut Vec<u8>, bytes: Option<&[u8]>, data: DataMode) {
         }
         (DataMode::Hash, Some(bytes)) => {
             to.raw(",\"sha256\":\"");
-            to.raw(&hex::encode(Sha256::digest(bytes))).raw("\"");
+            let mut digits = [0; 64];
+            hex::encode_to_slice(Sha256::digest(bytes), &mut digits)
+                .expect("a SHA-256 has 64 digits");
+            to.raw(str::from_utf8(&digits).expect("digits are text"))
+                .raw("\"");
         }
     }
 }
