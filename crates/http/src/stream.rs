@@ -95,10 +95,10 @@ impl Stream {
 
     /// Reads once and decrypts the data. Returns `false` at the end of the stream.
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        let mut arrived = [0; CHUNK_BYTES];
+        let mut arrived = Vec::with_capacity(CHUNK_BYTES);
         let count = loop {
             ready!(self.socket.poll_read_ready(context))?;
-            match self.socket.try_read(&mut arrived) {
+            match self.socket.try_read_buf(&mut arrived) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 count => break count?,
             }
