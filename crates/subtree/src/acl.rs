@@ -42,7 +42,7 @@ pub fn parse_entry(entry: &str) -> Result<Acl<'_>, String> {
     };
     let mut bits = 0;
     for letter in letters.chars() {
-        bits |= perms::of(letter).ok_or(format!("Unknown perm type: {letter}"))?;
+        bits |= perms::of(letter).ok_or_else(|| format!("Unknown perm type: {letter}"))?;
     }
     Ok(Acl::new(bits, scheme, id))
 }

@@ -1,10 +1,9 @@
 //! Opens an export: detects its format and validates all of it before the first entry is used.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
-use std::mem::replace;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -75,42 +74,23 @@ enum Reader {
 #[derive(Default)]
 struct PathSet {
     hasher: RandomState,
-    paths: HashMap<u64, PathUse>,
-}
-
-#[derive(Clone, Copy, Default)]
-struct PathUse {
-    is_listed: bool,
-    is_ancestor: bool,
+    listed: HashSet<u64>,
+    /// Every node is looked up here, so it is kept apart from the many leaves.
+    ancestors: HashSet<u64>,
 }
 
 impl PathSet {
     /// Returns `false` if the path was inserted before.
     fn insert(&mut self, path: &str) -> bool {
-        for ancestor in ancestors(path)
-            .map(|path| path.trim_suffix('/'))
-            .filter(|_| !path.is_empty())
-        {
-            let known = self
-                .paths
-                .entry(self.hasher.hash_one(ancestor))
-                .or_default();
-            if replace(&mut known.is_ancestor, true) {
+        for ancestor in ancestors(path).filter(|_| !path.is_empty()) {
+            if !self
+                .ancestors
+                .insert(self.hasher.hash_one(ancestor.trim_suffix('/')))
+            {
                 break;
             }
         }
-        !replace(
-            &mut self
-                .paths
-                .entry(self.hasher.hash_one(path))
-                .or_default()
-                .is_listed,
-            true,
-        )
-    }
-
-    fn get(&self, path: &str) -> Option<PathUse> {
-        self.paths.get(&self.hasher.hash_one(path)).copied()
+        self.listed.insert(self.hasher.hash_one(path))
     }
 
     fn of<L>(nodes: &[(Entry, L)]) -> PathSet {
@@ -183,12 +163,17 @@ impl ExportFile {
 
     /// Returns `true` if the file has the node at this relative path, or one of its descendants.
     pub(crate) fn contains(&self, path: &str) -> bool {
-        self.paths.get(path).is_some()
+        self.paths
+            .listed
+            .contains(&self.paths.hasher.hash_one(path))
+            || self.has_children(path)
     }
 
     /// Returns `true` if the file has a descendant of the node at this relative path.
     pub(crate) fn has_children(&self, path: &str) -> bool {
-        self.paths.get(path).is_some_and(|it| it.is_ancestor)
+        self.paths
+            .ancestors
+            .contains(&self.paths.hasher.hash_one(path))
     }
 
     /// Returns whether the export has the closing marker that it announces, or `None` if it announces none.
@@ -232,7 +217,7 @@ impl ExportFile {
         paths: PathSet,
         markers: Markers,
     ) -> Result<ExportFile, String> {
-        if paths.paths.is_empty() {
+        if paths.listed.is_empty() {
             return Err("the file has no nodes".into());
         }
         Ok(ExportFile {
@@ -344,7 +329,7 @@ impl Input {
             }
             Input::Stream(stream) => {
                 stream.take(HEADER_BYTES).read_to_end(&mut header)?;
-                let rest = replace(stream, Box::new(io::empty()));
+                let rest = std::mem::replace(stream, Box::new(io::empty()));
                 *stream = Box::new(Cursor::new(header.clone()).chain(rest));
             }
         }
