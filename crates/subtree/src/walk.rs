@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use zooid_client::internal::server_path;
 use zooid_client::{ChildPages, Client, Error, ErrorCode};
@@ -75,15 +76,18 @@ fn lacks_data(visit: &NodeReadResult, options: ReadOptions) -> bool {
         && matches!(visit, NodeReadResult::Node(node) if node.data.is_none() && node.stat.data_length > MAX_PREFETCH_BYTES)
 }
 
-/// A position in the queue while a batch is read.
-enum Slot {
-    Unchanged(Item),
-    Requested { depth: usize },
-}
-
 enum Item {
     Buffered(Box<NodeReadResult>),
+    /// A node of the batch in flight.
+    Requested {
+        depth: usize,
+    },
     Unread(UnreadChildren),
+}
+
+/// Returns the number of names in a path.
+fn levels(path: &str) -> usize {
+    path.trim_end_matches('/').matches('/').count()
 }
 
 /// Visits each node of a subtree, parents first and siblings in the order of their names.
@@ -105,6 +109,12 @@ pub struct Walker {
     breadth_first: Option<usize>,
     /// In visit order.
     queue: VecDeque<Item>,
+    /// The batch that the server reads while the caller works on the previous one.
+    in_flight: JoinSet<Result<Vec<Option<NodeReadResult>>, Error>>,
+    /// The number of its first nodes that [`Walker::skip_children`] has dropped from the queue.
+    discarded: usize,
+    root_levels: usize,
+    /// The buffered and the requested nodes.
     buffered: usize,
     unread: usize,
     /// Names that were not queued because the node limit makes them unreachable.
@@ -131,6 +141,9 @@ impl Walker {
             rate: None,
             breadth_first: None,
             queue: VecDeque::new(),
+            in_flight: JoinSet::new(),
+            discarded: 0,
+            root_levels: 0,
             buffered: 0,
             unread: 0,
             dropped: 0,
@@ -215,6 +228,7 @@ impl Walker {
     pub(crate) fn restart(&mut self, root: &str) {
         self.root = Some(root.to_owned());
         self.queue.clear();
+        (self.in_flight, self.discarded) = (JoinSet::new(), 0);
         (self.buffered, self.unread, self.dropped, self.read) = (0, 0, 0, 0);
     }
 
@@ -231,6 +245,9 @@ impl Walker {
             match item {
                 Item::Buffered(visit) if is_within(visit.path(), &self.current) => {
                     self.buffered -= 1;
+                }
+                Item::Requested { depth } if self.root_levels + depth > levels(&self.current) => {
+                    (self.buffered, self.discarded) = (self.buffered - 1, self.discarded + 1);
                 }
                 Item::Unread(siblings) if is_within(&siblings.parent, &self.current) => {
                     self.unread -= siblings.unread;
@@ -280,7 +297,13 @@ impl Walker {
         if self.batch_size() > 0
             && let Some(root) = self.root.take()
         {
-            match self.read_batch(vec![root.clone()]).await?.pop().flatten() {
+            self.root_levels = levels(&root);
+            self.pace(1).await;
+            match read_all(&self.client, vec![root.clone()], self.options)
+                .await?
+                .pop()
+                .flatten()
+            {
                 Some(visit) => self.enqueue(visit, 0),
                 None if self.allow_missing_root => {}
                 None => {
@@ -300,12 +323,19 @@ impl Walker {
                         return Ok(Some(visit));
                     }
                 }
-                unread => {
-                    self.queue.push_front(unread);
-                    if self.batch_size() == 0 {
+                item => {
+                    self.queue.push_front(item);
+                    if let Some(batch) = self.in_flight.join_next().await {
+                        self.receive(batch.expect("the task is not aborted and does not panic")?);
+                        // A limited walk reads only what it needs next.
+                        if self.rate.is_none() && self.breadth_first.is_none() {
+                            self.request_batch().await?;
+                        }
+                    } else if self.batch_size() == 0 {
                         break;
+                    } else {
+                        self.request_batch().await?;
                     }
-                    self.read_ahead().await?;
                 }
             }
         }
@@ -341,51 +371,51 @@ impl Walker {
         size.min(by_rate).min(remaining)
     }
 
-    async fn read_batch(
-        &mut self,
-        paths: Vec<String>,
-    ) -> Result<Vec<Option<NodeReadResult>>, Error> {
+    /// Waits until the rate limit admits a batch, and counts its nodes.
+    async fn pace(&mut self, nodes: usize) {
         if let Some((rate, not_before)) = &mut self.rate {
             sleep_until(*not_before).await;
-            *not_before = Instant::now() + Duration::from_secs(paths.len() as u64) / *rate;
+            *not_before = Instant::now() + Duration::from_secs(nodes as u64) / *rate;
         }
-        self.read += paths.len();
-        read_all(&self.client, paths, self.options).await
+        self.read += nodes;
     }
 
-    /// Reads the next unread nodes in visit order, and puts them back at their queue positions.
-    async fn read_ahead(&mut self) -> Result<(), Error> {
+    /// Starts to read the next unread nodes in visit order, and marks their positions in the queue.
+    async fn request_batch(&mut self) -> Result<(), Error> {
         let size = self.batch_size();
-        let (mut slots, mut paths) = (Vec::new(), Vec::new());
+        let (mut front, mut paths) = (Vec::new(), Vec::new());
         while paths.len() < size
-            && slots.len() < MAX_BUFFERED
+            && front.len() < MAX_BUFFERED
             && let Some(item) = self.queue.pop_front()
         {
             let Item::Unread(mut siblings) = item else {
-                slots.push(Slot::Unchanged(item));
+                front.push(item);
                 continue;
             };
             self.unread -= siblings.unread;
             while paths.len() < size && siblings.has_names().await? {
-                self.request(&mut siblings, size, (&mut paths, &mut slots));
+                self.add_names(&mut siblings, size, (&mut paths, &mut front));
             }
             self.unread += siblings.unread;
             // Only a full batch can have stopped before the end of the names.
             if paths.len() == size {
-                slots.push(Slot::Unchanged(Item::Unread(siblings)));
+                front.push(Item::Unread(siblings));
             }
         }
-        let visits = self.read_batch(paths).await?;
-        self.put_back(slots, visits);
+        self.prepend(front);
+        if !paths.is_empty() {
+            self.pace(paths.len()).await;
+            self.spawn(paths);
+        }
         Ok(())
     }
 
     /// Adds the known names of `siblings` to a batch of at most `size` paths.
-    fn request(
+    fn add_names(
         &self,
         siblings: &mut UnreadChildren,
         size: usize,
-        (paths, slots): (&mut Vec<String>, &mut Vec<Slot>),
+        (paths, front): (&mut Vec<String>, &mut Vec<Item>),
     ) {
         while paths.len() < size
             && let Some(name) = siblings.names.get(siblings.next)
@@ -395,25 +425,42 @@ impl Walker {
                 (siblings.next + 1, siblings.unread.saturating_sub(1));
             if !self.skip.as_ref().is_some_and(|skip| skip(&path)) {
                 paths.push(path);
-                slots.push(Slot::Requested { depth });
+                front.push(Item::Requested { depth });
             }
         }
     }
 
-    fn put_back(&mut self, slots: Vec<Slot>, visits: Vec<Option<NodeReadResult>>) {
-        let mut visits = visits.into_iter();
-        let mut front = Vec::with_capacity(slots.len());
-        for slot in slots {
-            match slot {
-                Slot::Unchanged(item) => front.push(item),
-                Slot::Requested { depth } => {
-                    if let Some(visit) = visits.next().flatten() {
-                        front.extend(self.expand(visit, depth));
-                    }
+    fn spawn(&mut self, paths: Vec<String>) {
+        let (client, options) = (self.client.clone(), self.options);
+        self.buffered += paths.len();
+        self.in_flight
+            .spawn(async move { read_all(&client, paths, options).await });
+    }
+
+    /// Puts the nodes of the batch in flight at their positions in the queue.
+    fn receive(&mut self, visits: Vec<Option<NodeReadResult>>) {
+        let mut front = Vec::with_capacity(visits.len());
+        for visit in visits.into_iter().skip(std::mem::take(&mut self.discarded)) {
+            let depth = loop {
+                match self
+                    .queue
+                    .pop_front()
+                    .expect("each requested node has a position")
+                {
+                    Item::Requested { depth } => break depth,
+                    item => front.push(item),
                 }
+            };
+            self.buffered -= 1;
+            if let Some(visit) = visit {
+                front.extend(self.expand(visit, depth));
             }
         }
-        for item in front.into_iter().rev() {
+        self.prepend(front);
+    }
+
+    fn prepend(&mut self, items: Vec<Item>) {
+        for item in items.into_iter().rev() {
             self.queue.push_front(item);
         }
     }

@@ -328,3 +328,30 @@ async fn batched_reads_equal_single_reads() {
         [Some(modes[2]), None, Some(modes[1])]
     );
 }
+
+#[tokio::test]
+async fn skipped_children_leave_the_batch_in_flight() {
+    let server = Server::start().await;
+    let client = server.client().await;
+    populate(&client, "/d", 0, 1).await;
+    let mut expected = vec!["/d".to_owned()];
+    for number in 0..12 {
+        let parent = format!("/d/{number:02}");
+        let names = populate(&client, &parent, 100 * (number % 5), 3).await;
+        expected.push(parent.clone());
+        expected.extend(
+            names
+                .iter()
+                .filter(|_| number % 2 == 0)
+                .map(|name| format!("{parent}/{name}")),
+        );
+    }
+    let (mut walker, mut found) = (Walker::new(&client, "/d"), Vec::new());
+    while let Some(visit) = walker.next().await.unwrap() {
+        found.push(visit.path().to_owned());
+        if visit.path().ends_with(['1', '3', '5', '7', '9']) {
+            walker.skip_children();
+        }
+    }
+    assert!(found == expected && walker.unvisited() == 0);
+}
