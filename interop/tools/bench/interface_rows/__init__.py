@@ -1,0 +1,1 @@
+"""The sections of `interop/run bench interfaces`."""
