@@ -74,9 +74,18 @@ pub struct State {
     /// The sequence counters that replicated children may have overtaken, by a hash of the target path.
     #[serde(rename = "pendingCounters", skip_serializing_if = "is_default")]
     pub pending_counters: BTreeMap<String, u32>,
-    /// A checksum of the versions that the target's nodes have if no other client has written to them.
-    #[serde(rename = "versionChecksum", skip_serializing_if = "is_default")]
-    pub version_checksum: Option<u32>,
+    /// What the target adds up to if no other client has written to it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checksums: Option<Checksums>,
+}
+
+/// Sums over the nodes of a link's target, in which each node is weighted by a hash of its path.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checksums {
+    /// The sum of the versions of data and ACLs.
+    pub versions: u32,
+    /// The sum of the weights alone, without ephemeral nodes.
+    pub nodes: u32,
 }
 
 impl Default for State {
@@ -101,7 +110,7 @@ impl Default for State {
             acl: Vec::new(),
             accepts_target_access: false,
             pending_counters: BTreeMap::new(),
-            version_checksum: None,
+            checksums: None,
         }
     }
 }
@@ -261,8 +270,14 @@ mod tests {
 
     #[test]
     fn the_checksum_is_optional() {
-        assert_eq!(state(WITHOUT_PROBLEMS).version_checksum, None);
-        assert_eq!(state(r#"{"versionChecksum":0}"#).version_checksum, Some(0));
+        assert_eq!(state(WITHOUT_PROBLEMS).checksums, None);
+        assert_eq!(
+            state(r#"{"checksums":{"versions":1,"nodes":2}}"#).checksums,
+            Some(Checksums {
+                versions: 1,
+                nodes: 2
+            })
+        );
     }
 
     #[test]

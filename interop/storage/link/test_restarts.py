@@ -64,11 +64,15 @@ def test_without_the_past_of_the_source_a_link_overwrites_only_its_own_writes(fo
     pair.carry("unnoticed")
     pair.link.stop()
 
+    if foreign:
+        pair.there.set("/copy/replicated", b"local")
+
     member = pair.source.members[0]
     member.stop()
     member.settings["snapCount"] = "100"
     pair.restart_source()
     pair.here.call(wire.SET_ACL, wire.set_acl("/app/both", last))
+    pair.here.delete("/app/restarted")
     for number in range(400):
         pair.here.set("/app/both", b"%d" % number)
     member.stop()
@@ -78,12 +82,16 @@ def test_without_the_past_of_the_source_a_link_overwrites_only_its_own_writes(fo
     if foreign:
         for _ in range(2):
             said = pair.link.refusal("run", *pair.link.words)
+            assert "--allow-deletes 2 " in said, said
             assert "another client has written to the target" in said and "/copy/both" in said, said
         assert pair.there.get("/copy/both") == (b"local" if foreign == "data" else b"1")
         pair.link.words += re.findall(r"--allow-deletes \d+", said)[0].split()
     pair.link.start()
+    # The first node may arrive in the middle of the full sync.
+    pair.carry("synced")
     pair.carry("end")
     assert [pair.there.get(f"/copy/{name}") for name in ("both", "kept")] == [b"399", b"local"]
+    assert pair.there.get("/copy/replicated") == (b"local" if foreign else b"0") and not pair.there.exists("/copy/restarted")
     pair.end()
 
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use zooid_client::{Acl, CreateMode, Op};
+use zooid_model::link::Checksums;
 
-use super::checksum::VersionChecksum;
+use super::checksum;
 use super::kept_nodes::KeptNodes;
 use crate::change::NodeLifetime;
 use crate::node::Node;
@@ -229,7 +230,8 @@ pub(crate) struct WrittenVersions {
     acls: HashMap<u64, i32>,
     /// The paths that are [`Expected::Foreign`], also those that only an earlier instance has seen.
     pub(super) kept: KeptNodes,
-    checksum: VersionChecksum,
+    /// The sum of the nodes omits those in `extra`, so it differs from the target's for as long as they exist.
+    checksums: Checksums,
     /// Set once every node of the target has been recorded.
     pub(super) is_complete: bool,
 }
@@ -245,9 +247,9 @@ impl WrittenVersions {
         version == 0 || self.acls.get(&self.hasher.hash_one(path)) == Some(&version)
     }
 
-    /// Returns the checksum of all versions, if they are known.
-    pub(crate) fn checksum(&self) -> Option<u32> {
-        self.is_complete.then_some(self.checksum.0)
+    /// Returns the sums, once all nodes are known.
+    pub(crate) fn checksums(&self) -> Option<Checksums> {
+        self.is_complete.then_some(self.checksums)
     }
 
     /// Returns the version that was recorded before, unless it was 0.
@@ -257,8 +259,11 @@ impl WrittenVersions {
             0 => self.acls.remove(&key),
             _ => self.acls.insert(key, version),
         };
-        self.checksum
-            .add(path, 0, version.wrapping_sub(before.unwrap_or(0)));
+        checksum::add(
+            &mut self.checksums,
+            path,
+            [0, 0, version.wrapping_sub(before.unwrap_or(0))],
+        );
         before
     }
 
@@ -276,8 +281,11 @@ impl WrittenVersions {
     pub(crate) fn record_extra(&mut self, path: &str, version: i32) {
         if self.of(path).is_none() && !self.kept.contains(path) {
             let before = self.extra.insert(self.hasher.hash_one(path), version);
-            self.checksum
-                .add(path, version.wrapping_sub(before.unwrap_or(0)), 0);
+            checksum::add(
+                &mut self.checksums,
+                path,
+                [0, version.wrapping_sub(before.unwrap_or(0)), 0],
+            );
         }
     }
 
@@ -292,8 +300,12 @@ impl WrittenVersions {
             _ => 0,
         };
         let counted = self.extra.remove(&key).unwrap_or(number(before));
-        self.checksum
-            .add(path, number(version).wrapping_sub(counted), 0);
+        let nodes = i32::from(version.is_some()) - i32::from(before.is_some());
+        checksum::add(
+            &mut self.checksums,
+            path,
+            [nodes, number(version).wrapping_sub(counted), 0],
+        );
         before
     }
 

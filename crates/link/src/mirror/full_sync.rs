@@ -161,17 +161,23 @@ impl Target {
         let (ownership, foreign, mut differences) = self.split_by_owner(&roots, differences);
         differences
             .retain(|it| it.what != DifferenceKind::Extra || self.is_absent(&tree, &it.path));
+        for Difference { path, what, there } in &foreign {
+            // In a shared subtree, every extra node is kept, so none needs a record.
+            let is_shared = ownership
+                .iter()
+                .any(|(root, until)| *until != 0 && is_within(path, root));
+            let is_known = self.versions.of(path).is_some() || self.versions.kept.contains(path);
+            if *what != DifferenceKind::Extra
+                || is_known
+                || !is_shared && there.is_some_and(|stat| stat.ephemeral_owner == 0)
+            {
+                self.versions.record(path, Some(Expected::Foreign));
+            }
+        }
         let is_rollback = tree.may_be_older || self.has_unfinished_rollback().await?;
         let uses_consent = is_rollback && self.check_rollback(&differences)?;
+        self.check_differences(&differences).await?;
         self.check_deletes(&differences, total)?;
-        if !self.versions.is_complete {
-            let replaced = differences
-                .iter()
-                .filter(|it| it.what != DifferenceKind::Extra);
-            let mut replaced: Vec<&str> = replaced.map(|it| &*it.path).collect();
-            replaced.dedup();
-            self.check_unverifiable(&replaced).await?;
-        }
         if let Some(rules) = &tree.rules {
             let others = foreign.iter().filter(|it| it.what == DifferenceKind::Extra);
             let others: Vec<&str> = others.map(|it| &*it.path).collect();
@@ -189,17 +195,12 @@ impl Target {
             cursor: Some(Value::Null),
             ..Batch::default()
         };
-        for difference in differences
-            .iter()
-            .filter(|it| it.what != DifferenceKind::Extra)
-        {
+        for difference in &differences {
             let version = difference.there.map(|stat| Expected::Version(stat.version));
             self.versions.record(&difference.path, version);
         }
         for difference in foreign.iter().filter(|it| it.what != DifferenceKind::Extra) {
             self.conflict(&mut start, ConflictKind::Exists, &difference.path, false);
-            self.versions
-                .record(&difference.path, Some(Expected::Foreign));
         }
         self.start_checksum();
         let write_count = tree.nodes.count_missing() + differences.len();
@@ -365,12 +366,7 @@ impl Target {
             };
             match self.versions.of(&difference.path) {
                 Some(expected) => !expected.matches(stat.version),
-                None if self.versions.kept.contains(&difference.path) => true,
-                None if difference.what != DifferenceKind::Extra
-                    && self.was_changed_by_others(&difference.path, stat) =>
-                {
-                    true
-                }
+                None if self.was_changed_by_others(&difference.path, stat) => true,
                 None if *foreign_until == 0 => false,
                 None => difference.what == DifferenceKind::Extra || stat.czxid <= *foreign_until,
             }

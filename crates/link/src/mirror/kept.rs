@@ -11,8 +11,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zooid_client::{Acl, Stat};
+use zooid_model::link::Checksums;
 
 use super::batch::Expected;
+use super::checksum;
 use super::kept_nodes::{KeptNodes, PathHash, short_hash};
 use super::{SupersededError, Target};
 use crate::change::{Change, Kind};
@@ -194,10 +196,13 @@ impl Target {
         self.versions.reserve(contents.0.len());
         loop {
             let (client, mut kept, mut count) = (self.client.clone(), KeptNodes::default(), 0);
-            let mut unverified = UnverifiedNodes::default();
+            let (mut unverified, mut sums, mut extra) =
+                (UnverifiedNodes::default(), Checksums::default(), Vec::new());
             let walked = walk(&client, &roots, |found| {
                 count += 1;
                 progress.report("reading the target", count, None);
+                let is_persistent = found.stat.ephemeral_owner == 0;
+                checksum::add(&mut sums, &found.path, [is_persistent.into(), 0, 0]);
                 let key = self.hasher.hash_one(&found.path);
                 let source = contents.0.get(&key);
                 // Also for a node that the source has deleted since: its ACL may have changed before that.
@@ -227,6 +232,7 @@ impl Target {
                 }
                 if source.is_none() {
                     self.versions.record_extra(&found.path, found.stat.version);
+                    extra.extend(is_persistent.then(|| (found.path.clone(), found.stat.version)));
                 }
                 if let Some(source) = source {
                     self.versions
@@ -259,6 +265,17 @@ impl Target {
                 Err(error) if has_transient_cause(&error) => _ = self.read().await?,
                 walked => {
                     walked?;
+                    // If the target has only the link's nodes, the extra ones are those that the source has deleted since.
+                    if self
+                        .stored
+                        .checksums
+                        .is_some_and(|stored| stored.nodes == sums.nodes)
+                    {
+                        for (path, version) in extra {
+                            self.versions
+                                .record(&path, Some(Expected::Version(version)));
+                        }
+                    }
                     // This drops the paths of deleted nodes.
                     let before = &self.versions.kept;
                     kept.is_changed = before.is_changed || before.hashes != kept.hashes;
@@ -285,7 +302,7 @@ impl Target {
         let acls = nodes.acls.iter().filter(|(_, node)| !node.is_complete);
         let paths = data.map(|(path, _)| path).chain(acls.map(|(path, _)| path));
         let paths: HashSet<String> = paths.filter_map(|path| self.options.map.to(path)).collect();
-        self.check_unverifiable(&Vec::from_iter(paths.iter().map(String::as_str)))
+        self.check_unverifiable(paths.iter().map(String::as_str).collect())
             .await?;
         self.start_checksum();
         for (path, node) in nodes.acls.into_iter().filter(|(_, node)| node.is_complete) {

@@ -163,7 +163,7 @@ impl Target {
             None => self.replay_until.max(batch.last_zxid),
         };
         next.time = next.time.max(batch.time);
-        next.version_checksum = self.versions.checksum().or(next.version_checksum);
+        next.checksums = self.versions.checksums().or(next.checksums);
         next.heard = now_ms();
         next.session = HexId(self.client.credentials().id).to_string();
         next.applied += batch.changes;

@@ -303,6 +303,7 @@ async fn a_copy_writes_only_what_differs() {
             .collect::<Vec<_>>(),
         [("/x/b/n7/extra", "extra")]
     );
+    target.allow_deletes(1);
     target
         .copy(tree("2"), json!("0x2"), 0)
         .await
@@ -853,4 +854,61 @@ async fn a_full_sync_after_a_restart_overwrites_no_unnoticed_write() {
     let error = link.copy(tree("4"), json!("0x2"), 0).await.unwrap_err();
     assert!(error.to_string().contains("--allow-deletes 2"), "{error}");
     assert_eq!(data(&client, "/x/b/n").await.as_deref(), Some("theirs"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_sync_deletes_only_the_nodes_of_the_link() {
+    let server = Server::start().await;
+    let client = server.client().await;
+    let tree = |names: &str| {
+        let paths = names.split_whitespace().map(|name| format!("/a/{name}"));
+        Vec::from_iter(
+            ["/a".to_owned()]
+                .into_iter()
+                .chain(paths)
+                .map(|path| change(Kind::State, &path, "")),
+        )
+    };
+    let create = async |path| {
+        client
+            .create(path, "theirs", &acl::open(), CreateMode::Persistent)
+            .await
+            .unwrap()
+    };
+    let sync = async |names, allowed| {
+        let mut link = target(&server, ConflictPolicy::Refuse).await;
+        link.allow_deletes(allowed);
+        let result = link.copy(tree(names), json!("0x1"), 0).await;
+        let mut found = client.get_children("/x/b").await.unwrap().0;
+        found.sort();
+        (
+            link,
+            result.map_err(|error| error.to_string()),
+            found.join(" "),
+        )
+    };
+    assert_eq!(sync("one two three four", 0).await.1, Ok(()));
+    assert_eq!(sync("one two three", 0).await.2, "one three two");
+
+    // What another client wrote while no instance ran is recognised, also after a refusal.
+    client
+        .set("/x/b/three", &b"theirs"[..], None)
+        .await
+        .unwrap();
+    create("/x/b/stopped").await;
+    let (mut link, result, found) = sync("one two", 0).await;
+    assert_eq!((result, &*found), (Ok(()), "one stopped three two"));
+    create("/x/b/running").await;
+    replicate(&mut link, change(Kind::Set, "/a", ""))
+        .await
+        .unwrap();
+    let (_, result, found) = sync("one", 0).await;
+    let error = result.unwrap_err();
+    assert!(
+        error.contains("/x/b/running, /x/b/two.") && error.contains("--allow-deletes 2"),
+        "{error}"
+    );
+    assert_eq!(found, "one running stopped three two");
+    assert_eq!(sync("one", 2).await.2, "one stopped three");
+    assert_eq!(sync("", 0).await.2, "stopped three");
 }
