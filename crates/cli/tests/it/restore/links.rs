@@ -261,7 +261,7 @@ async fn a_failed_rollback_still_needs_consent() {
     Link::refused(
         &from,
         &standby,
-        "--allow-deletes 2",
+        "--allow-deletes 2 --conflicts overwrite",
         "the target rejects the change",
     );
     target
