@@ -76,6 +76,14 @@ impl Fixture {
         self.server = Some(server);
     }
 
+    /// Waits for the snapshot that the server writes in the background after its start.
+    pub(crate) fn await_snapshot(&mut self) {
+        let server = self.server.as_mut().expect("the server runs");
+        if !server.said.contains("snapshot written") {
+            server.wait_for("snapshot written");
+        }
+    }
+
     pub(crate) fn stop(&mut self) {
         self.server = None;
     }

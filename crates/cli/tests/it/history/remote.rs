@@ -352,6 +352,7 @@ async fn a_period_before_the_history_is_an_error_that_names_its_start() {
     fixture.start(SUPER_DIGEST);
     let client = fixture.client().await;
     create(&client, "/app/new", "", Persistent).await;
+    fixture.await_snapshot();
     for prefix in ["log.", "snapshot."] {
         fixture
             .files(prefix)
