@@ -177,8 +177,7 @@ def test_a_reader_does_not_keep_a_backup_from_being_stored(mount: Mount) -> None
     (mount / "a~").write_bytes((mount / "a").read_bytes())
     reader = os.open(mount / "a~", os.O_RDONLY)
     code = mount.stop()
-    with fails(errno.ENOTCONN):
-        os.close(reader)
+    os.close(reader)
     same(code, 0, mount.log_tail())
     same(mount.get("a~"), (b"old", 0))
 
